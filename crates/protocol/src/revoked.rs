@@ -120,7 +120,6 @@ impl Revoked {
         self.add(id, now)
     }
 
-    /// Removes an id, if it is there.
     pub fn remove(&mut self, id: &str) {
         if let Some((id, stamp)) = self.stamps.remove_entry(id) {
             self.by_age.remove(&(stamp, id));
@@ -128,7 +127,6 @@ impl Revoked {
         }
     }
 
-    /// Whether an id is revoked.
     pub fn contains(&self, id: &str) -> bool {
         self.stamps.contains_key(id)
     }
@@ -143,7 +141,6 @@ impl Revoked {
         self.expires
     }
 
-    /// The number of ids.
     pub fn len(&self) -> usize {
         self.stamps.len()
     }
@@ -153,12 +150,10 @@ impl Revoked {
         self.changes
     }
 
-    /// Whether there are no ids.
     pub fn is_empty(&self) -> bool {
         self.stamps.is_empty()
     }
 
-    /// Removes expired ids.
     pub fn purge(&mut self, now: f64) {
         let Some(end) = Stamp::new(now - self.expires) else { return };
         let old = self.since(self.horizon).take_while(|(stamp, _)| *stamp <= end);

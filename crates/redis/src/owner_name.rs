@@ -1,9 +1,8 @@
 //! Names an *owner*: a connection that holds leases. The name tells other workers when they may requeue its messages.
 //!
 //! ```text
-//! celeriac-RANDOM                         a client: after 6 s of silence
-//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   a worker: after SECONDS of silence, or sooner if PROCESS is known to have
-//! ended
+//! celeriac-RANDOM                         a client: after the least silence that `owner/verdict.rs` demands
+//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   a worker: after SECONDS of silence, or sooner if PROCESS has ended
 //! ```
 //!
 //! NUMBER counts the connections of the process. A *place* is a machine or pod. Each worker binds a socket there, its

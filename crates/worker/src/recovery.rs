@@ -16,7 +16,7 @@
 //! | verdict | The judge fails an early task of a dead worker, or reports that its outcome is unknown. |
 //! | mark | A token on the broker that a restart erases. |
 //!
-//! | entry | written |
+//! | entry of the log | written |
 //! |---|---|
 //! | starts | when early tasks start. It has their first records, which are transient, and usually a heartbeat. |
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
@@ -26,7 +26,7 @@
 //! | return | when late tasks go back to their queues. Their redelivery is then no death. |
 //! | tick | by the judge to itself, while a worker is overdue or a question is open |
 //!
-//! | record | its worker is | an early task | a question about a late task |
+//! | a record's state | its worker is | an early task | a question about a late task |
 //! |---|---|---|---|
 //! | open | heard | runs | waits |
 //! | open | gone, or silent | fails after `celeriac_lost_after`, or sooner if gone | starts after three missed heartbeats; counts a death when an early task would fail, unless the worker was shutting down |
@@ -38,15 +38,15 @@
 //! | The broker is away, blocked or behind, or the judge pauses. | Silence grows only when a tick returns, by at most 4 s. |
 //! | The judge dies or reconnects. | The next one counts from zero. |
 //! | A worker reconnects or drains. | It writes by its publishing connection. |
-//! | That connection is dead or silent. | It is replaced, at the latest after a third of `celeriac_lost_after`. |
-//! | No other one opens. | The consuming one declares a queue, by which the outcome is unknown. |
+//! | That connection is dead or silent. | The worker replaces it, at the latest after a third of `celeriac_lost_after`. |
+//! | No new publishing connection opens. | The consuming connection declares the queue of `lag`. A judge that finds that queue reports the outcome as unknown. |
 //! | A task ends while the broker is down, and its worker exits. | The restart erases the last heartbeat or its mark, so the outcome is unknown. |
-//! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
+//! | The worker is cut off instead. | It leaves a file in the temporary folder, so a judge on its machine reports the outcome as unknown. |
 //! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
 //! | A young task has ended, but the log does not know it yet. | Its stored state shows it. Without one, the outcome is unknown. |
-//! | It has sent its retry or its replacement, or its acknowledgement is lost. | Its verdict comes 10 s later, and only when its queue is empty. A redelivery removes its record. |
+//! | A young task has sent its retry or its replacement, or its acknowledgement is lost. | Its verdict comes 10 s later, and only when its queue is empty. A redelivery removes its record. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
-//! | Nobody answers a question in 7 s. | The task runs. None is asked about for a minute. |
+//! | Nobody answers a question in 7 s. | The task runs, and its worker asks no questions for a minute. |
 //!
 //! | file | job |
 //! |---|---|

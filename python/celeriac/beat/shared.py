@@ -82,6 +82,7 @@ class SharedScheduler(beat.Scheduler):
         described = [self.describe(name, entry, last_runs.get(name, ())) for name, entry in schedule.items()]
         described += [invalid(name, error) for name, error in self.invalid.items()]
         link: Link = self.service.connect("shared", entries=described, beat_max_loop_interval=float(self.max_interval))
+        # For a custom schedule, the messenger asks `is_due` with the entry's index and the time of its last run.
         link.answers.update(prepare=self.prepare, is_due=lambda asked: entries.is_due(self.entries[asked[0]], asked[1]))
         return link
 

@@ -38,8 +38,8 @@ def unwritable_files(files: dict[str, Any], hostname: str) -> Iterator[Problem]:
 
 
 def liveness_obstacle(name: str, timeout: float) -> str | None:
-    """Why the worker could not write its liveness file, or `None`. It follows no link, and needs a regular file."""
-    if os.path.islink(name) or (os.path.exists(name) and not os.path.isfile(name)):
+    """Why the worker could not write its liveness file, or `None`. The messenger asks; its `timeout` is unused."""
+    if os.path.islink(name) or (os.path.exists(name) and not os.path.isfile(name)):  # the worker follows no link
         return f"{os.path.abspath(name)} is not a regular file"
     return write_obstacle(name, is_in_place=True)
 

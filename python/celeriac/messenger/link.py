@@ -24,7 +24,7 @@ class Link(wire.Stream):
     def __init__(self, fd: int) -> None:
         super().__init__(fd)
         os.set_inheritable(fd, False)
-        self.environment = dict(os.environ)  # for a restart, with the variables that `remove_marks` deletes
+        self.environment = dict(os.environ)  # for a restart, with the *marks*: variables that say how it was started
         remove_marks()
         message: Any = self.receive() or (("exit", 1), ())
         (kind, *arguments), fds = message
@@ -37,7 +37,7 @@ class Link(wire.Stream):
         with suppress(OSError):  # in a sandbox; the end of the socket is noticed later
             fcntl.fcntl(self.lifeline, fcntl.F_SETOWN, os.getpid())
             fcntl.fcntl(self.lifeline, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(self.lifeline, fcntl.F_SETFL, os.O_ASYNC)
+            fcntl.fcntl(self.lifeline, fcntl.F_SETFL, os.O_ASYNC)  # the kernel sends that signal when the pipe closes
         self.poller = wire.poll()
         self.poller.register(fd, wire.POLLIN)
 

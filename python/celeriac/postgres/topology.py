@@ -92,11 +92,12 @@ class Topology:
         order = self.server.address.priority_order
         if compares and (conflict := self.server.call("SELECT @schema@.order_conflict($1, $2)", queue.name, order)[0]):
             warn_once(conflict)
+        # The arguments: name, durable, auto_delete, exclusive owner, highest priority, TTL, expiry, replaces.
         sql = "CALL @schema@.declare_queue($1, $2, $3, NULL, @schema@.max_priority_of($4, $5), $6, $7, $8)"
         times = (queue.seconds("x-message-ttl"), queue.seconds("x-expires"))
         values = (queue.name, queue.durable, queue.auto_delete, queue.arguments.get("x-max-priority"), order, *times)
         deadline = monotonic() + EXCLUSIVE_WAIT
-        while self.server.call(sql, *values, replaces) != ("ok",):
+        while self.server.call(sql, *values, replaces) != ("ok",):  # another connection has it exclusively
             if monotonic() > deadline:
                 raise in_exclusive_use(queue.name)
             self.server.call("CALL @schema@.sweep_if_due()")

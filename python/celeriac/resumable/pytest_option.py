@@ -29,7 +29,7 @@ class Interruptions:
     def __init__(self, config: Any) -> None:
         # One counter in shared memory, so that forked tests and workers add to it.
         self.counts = memoryview(mmap.mmap(-1, 8)).cast("Q")
-        INTERRUPTERS.append(self)
+        INTERRUPTERS.append(self)  # `task.py` now passes each new task to `adopt`, and each run to `call`
         for app in list(_get_active_apps()):
             for task in list(app._tasks.values()):
                 if isinstance(task, Resumable):
@@ -37,12 +37,12 @@ class Interruptions:
         config.add_cleanup(partial(INTERRUPTERS.remove, self))
 
     def adopt(self, task: Any) -> None:
-        name = "_orig_run" if hasattr(task, "_orig_run") else "run"
+        name = "_orig_run" if hasattr(task, "_orig_run") else "run"  # Celery's `autoretry_for` moves the function there
         setattr(task, name, update_wrapper(function := Function(getattr(task, name)), getattr(task, name)))
         vars(function)["celeriac_app"] = task.app
 
     def call(self, run: Run, call: Any) -> Any:
-        hide_handovers()
+        hide_handovers()  # from Sentry and OpenTelemetry, which would record each one as an error
         return Repeated(run, call, self.count).outcome()
 
     def count(self) -> None:
@@ -80,6 +80,7 @@ class Repeated:
         self.arguments = call.args, call.keywords
         self.is_interrupted = False
         self.checkpoint, self.async_checkpoint = run.checkpoint, run.async_checkpoint
+        # A fast loop has a checkpoint only every `pause` seconds, so 0 gives it one for each item.
         vars(run).update(pause=0.0, checkpoint=self.on_checkpoint, async_checkpoint=self.on_async_checkpoint)
 
     def outcome(self) -> Any:
@@ -106,16 +107,16 @@ class Repeated:
         try:
             yield
         except BaseException as error:
-            if not self.is_interrupted or is_of_task(error):
+            if not self.is_interrupted or is_of_task(error):  # swallows only the interruption's own exception
                 raise
 
     def goes_on(self) -> bool:
         if not self.is_interrupted:
             return False
         self.is_interrupted = False
-        self.run.rewind()
+        self.run.rewind()  # the function starts at its first line again, with the checkpoints so far
         self.run.restore(self.run.record)
-        WITHIN_LOOPS.set(())
+        WITHIN_LOOPS.set(())  # no loop is open any more
         self.on_interruption()
         return True
 

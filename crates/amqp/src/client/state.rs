@@ -203,7 +203,6 @@ pub(super) fn read_close(input: &mut Reader<'_>) -> Option<(Option<u16>, String)
     })
 }
 
-/// The meaning of a reply code.
 fn refusal(code: u16, reason: String) -> Error {
     match code {
         404 => Error::NotFound(reason),

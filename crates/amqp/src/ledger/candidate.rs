@@ -27,7 +27,6 @@ const CREATION: Duration = Duration::from_secs(1);
 /// How many knocks and markers stay unacknowledged, well below the prefetch limit.
 const MAX_OTHERS: usize = 250;
 
-/// What a candidate does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     /// It expects an answer of the broker.
@@ -114,7 +113,6 @@ pub(super) async fn read(
 struct Found {
     /// The snapshots and changes that make up the log.
     parts: Vec<Part>,
-    /// The tags of the parts.
     tags: Vec<u64>,
     /// The tags of knocks, markers and unreadable messages.
     others: Vec<u64>,

@@ -1,5 +1,5 @@
 //! How a leader reads the ledger: from which time each entry (periodic task) continues, and whether it runs.
-//! A record's `after` is the time up to which all runs are sent or skipped.
+//! A *slot* holds one entry with its *record*, whose `after` is the time up to which all runs are sent or skipped.
 //!
 //! A version is the set of instances with identical entries, and a form is one version's definition of an entry. For each
 //! of its own forms, the leader does this:
@@ -78,6 +78,7 @@ impl Timetable {
             slot.complete(&mut record, now);
             slot.has_rival = namesakes.runs(description);
             if is_set_back {
+                // The times for asking a custom schedule and for a retry date from before the clock was set back.
                 (slot.ask_at, slot.retry) = (now, None);
             }
             changes.extend((stored.as_ref() != Some(&record)).then(|| record.change(&slot.id)));
@@ -89,6 +90,7 @@ impl Timetable {
         changes.extend(
             own.is_none_or(|own| own.started != started).then(|| Version::start(&self.version, started)),
         );
+        // A new value in this row shows other instances that the broker has lost the ledger.
         if !rows.contains_key(EPOCH) {
             changes.push(Change::new(EPOCH, Some(digest([&*self.version, &now.to_string()]))));
         }
@@ -106,7 +108,6 @@ impl Timetable {
 }
 
 impl Slot {
-    /// Puts the definition of the entry into a record.
     fn describe(&self, record: Record) -> Record {
         let Entry { name, task, schedule, .. } = &self.entry;
         let (name, task, schedule) = (name.clone(), task.clone(), schedule.to_string());

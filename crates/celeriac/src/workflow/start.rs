@@ -48,6 +48,8 @@ impl App {
             ignores_result: Some(&|task| self.ignores_result(task)),
             ancestors: self.ancestors(),
         });
+        // A *lineage* has the ids of consecutive steps: `results` has one for each final task, and `earlier` the steps
+        // before a final group. A store that receives replies must `expect` each result before the sending.
         for lineage in results.iter().chain([&*earlier]) {
             for step in lineage.stored_steps() {
                 store.expect(&step.id).await?;

@@ -16,7 +16,6 @@ pub(super) struct Members {
     workers: LruCache<Arc<str>, Member>,
     /// Counts the events, and so serves as a time that never runs backwards. A *moment* is a value of this counter.
     moment: u64,
-    /// The number of workers that are not celeriac's.
     foreign: usize,
 }
 
@@ -86,7 +85,6 @@ impl Members {
         self.workers.peek(hostname).map(|member| &member.worker)
     }
 
-    /// The current moment, as the number of events so far.
     pub(super) fn moment(&self) -> u64 {
         self.moment
     }
@@ -109,7 +107,6 @@ impl Members {
         self.workers.len() == 1 && self.foreign == 1
     }
 
-    /// Whether all members are celeriac's.
     pub(super) fn are_all_celeriac(&self) -> bool {
         self.foreign == 0
     }

@@ -26,7 +26,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             // Reading takes about a tenth of the time at most.
             tokio::time::sleep((start.elapsed() * 9).min(TIMEOUT)).await;
         }
-        monitor.pause(5, 5).await;
+        monitor.pause(/* seconds if watched */ 5, /* if not */ 5).await;
     }
 }
 

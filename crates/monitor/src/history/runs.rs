@@ -14,8 +14,7 @@ use super::state::State;
 use super::task::{Task, WORKER_LOST, class_of};
 use super::trouble::Trouble;
 
-/// The bit in `marks` for an `async def` whose coroutine Celery's worker has not awaited. The troubles have bits 0 to
-/// 2.
+/// The bit in `marks` for an `async def` that Celery's worker has not awaited. The troubles have bits 0 to 2.
 pub(crate) const UNAWAITED: u8 = 1 << 3;
 
 /// A run, with texts or with their labels.
@@ -92,7 +91,7 @@ pub(crate) fn since(db: &Connection, time: f64) -> Result<Vec<Stored>> {
     db.prepare_cached(sql)?.query_map([time], read)?.collect()
 }
 
-/// The labels of the name and the worker of the newest tasks, and when that worker has received each.
+/// For the newest tasks that are past `Pending` (state 0): the labels of name and worker, and the time of receipt.
 pub(crate) fn receipts(db: &Connection, limit: u32) -> Result<Vec<(i32, i32, f64)>> {
     let sql = "SELECT name, worker, received FROM task JOIN detail USING (seq)
         WHERE state > 0 AND received IS NOT NULL ORDER BY seq DESC LIMIT ?1";

@@ -40,6 +40,7 @@ impl JobSender {
             state.requests.get(*token).is_some_and(|held| !held.request.info.policy.acks_late)
         };
         // The child reports the start of an early task. Unless that is short, it then waits for the acknowledgement.
+        // A child that may hold several jobs (`sends_ahead`, in adaptive delivery) does neither for a short task.
         if let Some(first) = jobs.first().map(|job| job.token).filter(is_early) {
             if state.scheduler.may_await_ack(id, first) {
                 child.set_unacknowledged(Some(first));
@@ -107,7 +108,7 @@ impl JobSender {
         }
     }
 
-    /// No child can run this job. Its message goes to the dead-letter exchange, if there is one.
+    /// Fails a job that is too large for a child. Its message goes to the dead-letter exchange, if there is one.
     fn reject(&self, state: &mut State, id: ChildId, token: Token, error: &dyn std::fmt::Display) {
         state.scheduler.finished(id, token, None, Instant::now());
         if let Some(held) = state.requests.remove(token) {

@@ -12,7 +12,6 @@ const PACKED: &str = "celeriac_packed";
 /// Most requests have fewer bytes.
 const USUAL_SIZE: usize = 1024;
 
-/// The marshalled request of a message.
 pub(super) fn marshal(
     headers: &Map,
     properties: &Properties,

@@ -26,7 +26,6 @@ pub(super) struct HeldDeliveries {
     last_tag: u64,
 }
 
-/// The deliveries of one queue.
 #[derive(Default)]
 struct HeldOfQueue {
     /// The number of all of them, with or without a lease.
@@ -127,7 +126,6 @@ impl HeldDeliveries {
         *exempt = exempt.saturating_add_signed(change);
     }
 
-    /// The tag of the next delivery.
     pub(super) fn next_tag(&self) -> u64 {
         self.last_tag + 1
     }
@@ -163,7 +161,6 @@ impl HeldDeliveries {
         self.queues.values().any(|held| held.leased.contains(tag))
     }
 
-    /// The tags of all leases.
     pub(super) fn leases(&self) -> Vec<u64> {
         self.queues.values().flat_map(|held| &held.leased).collect()
     }

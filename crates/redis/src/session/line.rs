@@ -63,7 +63,6 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_sec
 /// How long a socket is kept for the next wait.
 const SPARE_TIME: Duration = Duration::from_secs(10);
 
-/// A wait that has ended.
 pub(super) type Ended = Result<(Id, RedisResult<Turn>), JoinError>;
 
 pub(super) struct Line {
@@ -93,7 +92,7 @@ struct Place {
     /// How many messages in a row others have taken.
     misses: usize,
     consumers: usize,
-    /// Since when it is this session's turn.
+    /// Since when it is this session's turn. Ignored notifications and misses renew it, so it ages at a quiet list.
     turn: Option<Instant>,
     wait: Option<AbortHandle>,
     /// When a wait has ended without an answer. Redis may still fill its claim.
@@ -126,7 +125,6 @@ impl Line {
         Line { connection, session, last_number: 0, places, waits, ended, spare_sockets, is_denied: false }
     }
 
-    /// Adds the lists of a queue that has so many consumers.
     pub(super) fn add(&mut self, queue: &ConsumedQueue, consumers: usize) {
         for (step, list) in queue.lists.iter().enumerate() {
             self.last_number += 1;
@@ -236,7 +234,8 @@ impl Line {
         for place in due {
             let (connection, claim) = (self.connection.clone(), place.claim.clone());
             let client = &connection.client;
-            // Redis would refuse each script that releases a claim with a forbidden key.
+            // A wait moves its message to the temporary list `handover`. If the ACL forbids that key, Redis would
+            // refuse each script that releases the claim.
             if !place.has_waited
                 && !client.may_use(&claim.handover).await.map_err(|failed| client.error(&failed))?
             {
@@ -267,7 +266,6 @@ impl Line {
         }
     }
 
-    /// At how many lists the session waits.
     pub(super) fn waits(&self) -> usize {
         self.places.iter().filter(|place| place.wait.is_some()).count()
     }

@@ -13,14 +13,24 @@ use crate::transaction_error::TransactionError;
 pub(super) enum Command {
     /// Runs in the next transaction.
     Job(Box<dyn Job>),
-    /// Adds a session.
-    Open { id: u64, session: Box<Session> },
+    Open {
+        id: u64,
+        session: Box<Session>,
+    },
     /// Changes, for each queue, how many deliveries do not count towards the prefetch limit.
-    Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
+    Exempt {
+        id: u64,
+        changes: Vec<(Arc<str>, isize)>,
+    },
     /// Lets other messages overtake a long run of messages with a distant ETA.
-    PassCountdowns { id: u64 },
+    PassCountdowns {
+        id: u64,
+    },
     /// Pauses or resumes the fetching, so that other consumers get the messages that the session requeues.
-    StandBack { id: u64, is_on: bool },
+    StandBack {
+        id: u64,
+        is_on: bool,
+    },
     /// Closes the connection.
     Stop,
 }
@@ -34,7 +44,6 @@ pub(crate) trait Job: Send {
     /// Whether it stores a message that has to survive a power failure.
     fn is_persistent(&self) -> bool;
 
-    /// Sends the result to the caller.
     fn finish(self: Box<Self>, committed: Result<(), Error>);
 }
 

@@ -65,11 +65,12 @@ enum Proof {
 }
 
 impl Proof {
-    /// Chooses the proof for one task. `None` if nothing can prove its loss.
+    /// Chooses the proof for one task. A *countdown* is a task with an ETA. `None` if nothing can prove its loss.
     fn of_loss(is_countdown: bool, queue: Option<&TaskQueue>, quirks: Quirks) -> Option<Self> {
         let is_exclusive = queue.is_some_and(|queue| queue.queue.exclusive);
         let is_temporary = is_exclusive || queue.is_some_and(|queue| queue.queue.auto_delete);
         if quirks.speaks_amqp {
+            // RabbitMQ has no leases to ask about, and deletes an exclusive queue with its connection.
             return is_countdown.then_some(if is_exclusive { Proof::Connection } else { Proof::Queue });
         }
         if quirks.leases_outlast_queues {

@@ -2,7 +2,8 @@
 //!
 //! **Revokes.** Workers forget them when all of them restart, but the store does not.
 //!
-//! **Chains.** A step sends the next one and then stores its result, so a second delivery could start the rest of the chain twice:
+//! **Chains.** A step sends the next one and then stores its result, so a second delivery could start the rest of the chain twice.
+//! `Embed::chain` has the remaining steps, the next one last. A step with a `subtask_type` is a group, chord or chain.
 //!
 //! - If its result is stored, it is skipped.
 //! - If not, its first run may still have sent the next step. So the second run marks the step that it sends, and a
@@ -27,7 +28,7 @@ pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
     // A task that ignores its result must not wait for the store, unless it is resumable and needs it anyway.
     let has_waited = (info.headers.eta.is_some() && !info.policy.ignore_result) || info.handovers() > 0;
     // Only a message with a random id has a `key`. The state under any other id may be that of an earlier call, and
-    // counts only for a redelivery.
+    // counts only for a redelivery, with the cure that skips finished work (`skips_repeats`).
     let trusts_state = info.key.is_some() || (info.origin.redelivered && tracer.app.policy.skips_repeats);
     let is_revoke = |meta: TaskMeta| {
         meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")

@@ -17,7 +17,6 @@ use crate::shared::Consumer;
 /// The most headers that get a warning. Senders may use ever new names.
 const MAX_NAMED_HEADERS: usize = 100;
 
-/// Why a request cannot be offered.
 pub(crate) enum NoOffer {
     /// It never can, for this reason.
     Unfit(String),
@@ -25,12 +24,11 @@ pub(crate) enum NoOffer {
     NotNow,
 }
 
-/// Whether the calls of a task wait for a limit.
 pub(crate) fn is_limited(task: &TaskEntry, settings: &Settings) -> bool {
     task.task.has_limits() || !settings.disable_rate_limits && task.rate().is_some()
 }
 
-/// The numbers of a task's limits.
+/// A task's limit of concurrent runs, and the least microseconds between two starts. 0 means no limit.
 pub(crate) fn rule(task: &TaskEntry) -> Rule {
     let (concurrency, interval) =
         task.task.limits.iter().flatten().next().map_or((0, 0), |limits| limits.numbers());
@@ -47,7 +45,7 @@ pub(crate) async fn offer(
 ) -> Result<Offer, NoOffer> {
     let (origin, task) = (&info.origin, &info.limiting_task().name);
     let limits = &info.limiting_task().task.limits;
-    // `called` is set for a map. It gets one permit for all items, so it cannot obey a limit on single calls.
+    // A map obeys the limits of the task that it has `called`. Its one permit for all items cannot limit single calls.
     if info.called.get().is_some()
         && let Some(option) = limits.iter().flatten().find_map(Limits::option_of_single_calls)
     {
@@ -133,8 +131,8 @@ pub(super) async fn with_arguments<T: Send + 'static>(
     info: &RequestInfo,
     read: impl Fn(Part<'_>, Part<'_>) -> Result<T, String> + Clone + Send + Sync + 'static,
 ) -> Result<T, NoOffer> {
-    // An outer error lets the app's serializer try next, and an inner one is final. An error of `read` is final only if
-    // Rust has decoded the whole body.
+    // Rust tries first, and then the app's serializer in Python (`codec`). In an attempt's nested `Result`, only an
+    // outer error leads to that second try. An error of `read` is an inner one if Rust has decoded the whole body.
     let attempt = |body: EncodedBody, accept: Accept| {
         let read = read.clone();
         offload::run(offload::may_be_large(&body), move || {

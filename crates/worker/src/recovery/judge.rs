@@ -3,7 +3,7 @@
 //! A *record* in the recovery log says that a worker runs a task, until a heartbeat of that worker *closes* it. A
 //! *tick* is an entry that the judge writes to itself. The judge decides only when a tick has come back, and only then
 //! does a worker's silence grow. So a broker that is away, blocked or behind makes nobody look dead, and neither does a
-//! pause of the judge.
+//! pause of the judge. A *call* is a hash that all deliveries of a task share. `recovery.rs` has the other terms.
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +31,6 @@ const OVERHEAD: usize = 1024;
 /// The most verdicts that are carried out at once.
 const MAX_VERDICTS: usize = 16;
 
-/// What the judge knows of the log.
 #[derive(Default)]
 pub(super) struct Judge {
     workers: HashMap<String, Worker>,
@@ -48,7 +47,6 @@ pub(super) struct Judge {
 /// A worker and a serial number.
 pub(super) type RecordId = (String, u64);
 
-/// What the judge wants done.
 #[derive(Debug, PartialEq)]
 pub(super) enum Decision {
     /// Fail this task, and report that by [`Judge::judged`].
@@ -87,7 +85,7 @@ impl Judge {
         })
     }
 
-    /// Takes a record. Returns false if there is no room for it.
+    /// Takes a record, whose entry in the log has the delivery tag `tag`. Returns false if there is no room for it.
     pub(super) fn record(&mut self, tag: u64, record: Record, now: Instant) -> bool {
         let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());
         let is_news = self.hear(&id.0, now).is_some_and(|worker| {
@@ -222,8 +220,7 @@ impl Judge {
     }
 
     /// What other workers' records say about a late call: it has finished, it still runs, or how many workers have died
-    /// with it.
-    /// This changes nothing, because the next judge answers the same questions again.
+    /// with it. This changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
         let is_returned = self.workers.values().any(|worker| worker.has_returned(&asked.call));
@@ -252,8 +249,9 @@ impl Judge {
                     // A kill during a shutdown is not the task's fault.
                     State::Open if worker.is_draining() => {}
                     _ if record.written < advanced => {}
-                    // A live worker gave the message back, and the next one wrongly counted that as a death in
-                    // `deaths`. So such records count as one death each.
+                    // A record's `deaths` are those before its run, so a dead worker's record stands for one more. But
+                    // if a live worker has returned the message, the next one has mistaken that redelivery for a death.
+                    // Such records count as one death each.
                     State::Open | State::Abandoned if is_returned && late.deaths <= 1 => first_deaths += 1,
                     State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),
                 }

@@ -91,6 +91,7 @@ impl Handovers {
         } else if queue.kind == QueueKind::Stream {
             Some("is a stream, all of whose readers would get the task")
         } else if name.ends_with(".fifo") {
+            // SQS delivers each message group of such a queue in order, and the copy would join at its end.
             Some("would let the later tasks of its group pass it")
         } else if task_queue.has_ttl() && self.transport.capabilities().expiry {
             Some("could drop it for its TTL")
@@ -103,7 +104,6 @@ impl Handovers {
 }
 
 impl RequestInfo {
-    /// How often this call has been handed over.
     pub(crate) fn handovers(&self) -> u32 {
         self.headers.other.get(HANDOVERS).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }

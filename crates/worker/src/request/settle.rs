@@ -1,4 +1,6 @@
 //! Settles the delivery of a request, as `ending.rs` decides. Only the first settlement counts.
+//! A request's `listing` (`held.rs`) keeps it in the worker's list. Its drop records the task's end: whether a
+//! redelivery may be skipped, and the duration, unless the message has moved on without a run (`is_moved`).
 
 use std::sync::atomic::Ordering;
 
@@ -55,8 +57,7 @@ impl Request {
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
         match settlement {
             Settlement::Ack | Settlement::AckNow => {
-                // Whether a redelivery may be skipped is known only at the task's end. The drop of `listing` decides
-                // it.
+                // Whether a redelivery may be skipped is known only at the task's end, so that is left open.
                 if is_first {
                     self.listing.acknowledgement = Some(self.ack.leave_open());
                 }
@@ -71,6 +72,7 @@ impl Request {
                 }
             }
             Settlement::Requeue | Settlement::PutBack | Settlement::Reject => {
+                // `PutBack` requeues a task that has not failed, so it does not count towards a delivery limit.
                 let requeue = settlement != Settlement::Reject;
                 if is_first && requeue {
                     self.listing.returned();

@@ -44,7 +44,6 @@ pub(super) struct Assembly {
     pub(super) observer: Option<Arc<dyn Observer>>,
     /// Whether native tasks, those written in Rust, run on separate threads.
     pub(super) tasks_apart: bool,
-    /// Whether tasks have metrics.
     pub(super) measures_tasks: bool,
 }
 
@@ -89,7 +88,8 @@ impl Assembly {
             warned: std::sync::Mutex::default(),
         });
         let outbox = Arc::new(Outbox::new(app.policy.holds_results, settings.result_retry));
-        // `Unrun` ends messages that cannot run here. With `is_final`, it saves them and calls their errbacks.
+        // `Unrun` ends messages that cannot run here. With `is_final`, it saves them and calls their errbacks. It
+        // does not with `celeriac_delivery=celery` (the preset), or where a rejected message stays with the broker.
         let unrun = Arc::new(Unrun {
             producer: parts.producer.clone(),
             keeper: keeper.clone().filter(|_| !parts.producer.is_for_tests()),

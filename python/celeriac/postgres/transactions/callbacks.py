@@ -53,7 +53,7 @@ class Delay:
         return message.but(due=self.due)
 
     def restart(self, connection: Any) -> None:
-        if self.due is not None and self.destination.can_update:
+        if self.due is not None and self.destination.can_update:  # it has the right, and no snapshot to conflict
             due = self.due + (now := monotonic()) - self.start
             with connection.cursor() as cursor:
                 cursor.execute(self.destination.in_schema(RESTART), [due, self.task_ids, self.due])

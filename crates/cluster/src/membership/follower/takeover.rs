@@ -29,7 +29,7 @@ const MAX_BACKOFF: f64 = 3.0;
 const RANK_DELAY: f64 = 0.3;
 /// The longest additional delay of a worker that no roster lists yet, in seconds.
 const MAX_UNLISTED_DELAY: f64 = 3.0;
-/// The turns are this many times as far apart while the broker has not returned a follower's own probe.
+/// The turns are this many times as far apart while a follower's message to itself (`lag.rs`) is on its way.
 const SLOW_BROKER_FACTOR: f64 = 8.0;
 /// The missing beats after which a connected leader is replaced: by a worker that keeps up with the heartbeats, and by any.
 const MISSING_BEATS: f64 = 3.0;
@@ -53,8 +53,8 @@ impl Follower {
         }
     }
 
-    /// A probe had no receiver: there is no leader. Returns whether to claim the leadership. A worker that
-    /// starts does so only after a second probe, unless it `is_alone`.
+    /// A probe had no receiver. Returns whether to claim the leadership, which needs heartbeats (`can_watch`). A worker
+    /// that has never had a leader (`is_first`) claims only after a second probe, unless it `is_alone`.
     pub(in crate::membership) fn on_returned(
         &mut self,
         is_alone: bool,
@@ -99,6 +99,7 @@ impl Follower {
         if self.signs.is_suspected && self.search.step == Step::Idle {
             self.search.probe(cx);
         }
+        // While this worker awaits a snapshot of the roster, its own copy may be stale, and proves nothing.
         self.signs.keeps_up
             && self.snapshot_due.is_none()
             && members.detector.has_overlooked(&members.roster, MISSING_BEATS * self.interval, cx)
@@ -123,6 +124,7 @@ impl Follower {
         if self.search_timeout() > now {
             return false;
         }
+        // The step's time is up. `is_delivered` only says that the broker has accepted the last probe.
         let is_unanswered = members.can_watch(cx) && self.search.is_delivered;
         match self.search.step {
             Step::Idle => {
@@ -151,7 +153,7 @@ impl Follower {
         false
     }
 
-    /// Whether to replace a leader that is connected, and does not answer.
+    /// Whether to replace a connected leader that does not answer. The broker's own delay (`lag`) is no silence.
     fn has_leader_failed(&self, now: f64) -> bool {
         let missing = (now - self.last_beat - self.lag.extension()) / self.interval;
         // No leader is known since a reconnect. The broker may be keeping the leader's queue for a dead connection.

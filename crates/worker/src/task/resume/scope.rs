@@ -20,7 +20,7 @@ pub(super) struct Scope {
     pub cursors: Map,
     pub loops: Map,
     pub place: Option<String>,
-    /// The kind of a loop's cursor, unless that is the key of an item.
+    /// The kind of a loop's cursor, such as `"token"` for `Pages`, unless that is the key of an item.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub orders: Map,
     /// The small values, such as totals, of a loop and of those around it, outermost first.
@@ -66,6 +66,7 @@ impl Scope {
         }
     }
 
+    /// Notes that a step or loop has done new work. That should happen only once the run is back at its place.
     pub(super) fn on_progress(&mut self, name: &str, warnings: &Warnings) {
         if let Some(awaited) = self.awaited.take() {
             warnings.add(format!(
