@@ -23,7 +23,6 @@ const ASKED_FREQ: i64 = 5;
 /// The software's name in a worker's events.
 pub const IDENT: &str = "celeriac";
 
-/// What the worker is doing.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Load {
     /// The number of running tasks.
@@ -34,7 +33,6 @@ pub struct Load {
     pub loadavg: [f64; 3],
 }
 
-/// Something that happens to the heart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Input {
     /// Events can be sent: announce the worker.
@@ -82,7 +80,6 @@ impl Heart {
         self.node = node;
     }
 
-    /// Distinguishes this process from earlier ones with its hostname.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }

@@ -1,5 +1,4 @@
-//! Ledgers: tables of rows that one process at a time holds, such as a scheduler's last runs. A *candidate* wants to hold one,
-//! by the rules of `celeriac_broker::ledger::polled`. Any process may leave *notes* for the holder.
+//! Ledgers and their notes. A *candidate* wants to hold a ledger, by the rules of `celeriac_broker::ledger::polled`.
 
 use std::sync::Arc;
 use std::time::Duration;

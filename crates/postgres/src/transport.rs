@@ -46,7 +46,7 @@ impl PostgresTransport {
         self.server.target.schema()
     }
 
-    /// libpq's settings that have no effect on it, each with the reason.
+    /// libpq's settings that have no effect on this transport, each with the reason.
     pub fn ignored(&self) -> &[String] {
         &self.server.target.address.ignored
     }
@@ -85,6 +85,7 @@ impl FromStr for PostgresTransport {
                 time.ok_or_else(invalid)?
             }
         };
+        // `OPTION` is `priority_order`. The empty order means that the app has not chosen one.
         let order = address.text(OPTION).unwrap_or_default();
         let order = (["", LOWEST_FIRST, HIGHEST_FIRST].into_iter().find(|known| *known == order))
             .ok_or_else(|| {

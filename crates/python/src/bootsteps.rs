@@ -29,11 +29,9 @@ use self::steps::{ConsumerSteps, WorkerSteps};
 use crate::host::MainProcess;
 use crate::report::Report;
 
-/// The bootsteps of an app.
 pub struct Bootsteps {
     calls: Arc<Calls>,
-    /// Keeps the consumer alive after the worker has ended, because receivers of `worker_shutdown` still read its
-    /// state.
+    /// Keeps the consumer alive after the worker's end, because receivers of `worker_shutdown` still read its state.
     consumer: Arc<OnceLock<Arc<Consumer>>>,
 }
 

@@ -62,13 +62,13 @@ def result_url(app: Any, notes: Notes) -> str:
 
 def any_result_url(app: Any) -> str:
     """A Redis URL with `ANY_HOST`, whose options a Rust program adds to a URL from its environment. Else empty."""
-    url = result_url(app, [])
+    url = result_url(app, notes=[])
     if not url.startswith(("redis", "sentinel")):
         return ""
     is_sentinel = url.startswith("sentinel")
     server = {"host": ANY_HOST, "port": None}
     given = {**(app.conf.redis_backend_use_ssl or {}), **server, **({"hosts": [server]} if is_sentinel else {})}
-    return redis_url(app, given, [])
+    return redis_url(app, given, notes=[])
 
 
 def sqlalchemy_url(backend: Any, notes: Notes) -> str:
@@ -116,7 +116,7 @@ def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
     if given.get("credential_provider"):
         notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")
     tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
-    options = redis_parameters(tls, "redis_backend_use_ssl", {}, []) if tls else {}
+    options = redis_parameters(tls, "redis_backend_use_ssl", transport={}, notes=[]) if tls else {}
     for name, (setting, default) in SOCKETS.items():
         if (value := given.get(name) or app.conf.get(setting)) and value != default:
             options[name] = float(value) if name.startswith("socket_") else value
@@ -125,7 +125,7 @@ def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
         options.update(virtual_host=database)
         return f"redis+socket://{authority(user, password, '', None)}{quote(given['path'])}{query(options)}"
     if "hosts" in given:
-        sentinels = sentinel_kwargs(transport.get("sentinel_kwargs") or {}, {}, [])
+        sentinels = sentinel_kwargs(transport.get("sentinel_kwargs") or {}, transport={}, notes=[])
         if tls_of_sentinels := sentinels.pop("ssl", None):
             sentinels.update(tls_of_sentinels, ssl=True)
         options.update({f"sentinel_{name}": value for name, value in sentinels.items()}, ssl=bool(tls) or None)

@@ -28,7 +28,7 @@ DEFAULTS = {
 
 def twin_of(task: Any, notes: Notes) -> str:
     """The task's options, limits and retried exceptions as JSON, without what is empty or has its default."""
-    facts = {**task_facts(task, []), **retry_facts(task, notes)}
+    facts = {**task_facts(task, notes=[]), **retry_facts(task, notes)}
     defaults = {**DEFAULTS, **{name: task.app.conf[setting] for name, setting in SETTINGS.items()}}
     parts = {
         "options": {name: facts[name] for name, default in defaults.items() if facts[name] != default},
@@ -50,7 +50,7 @@ def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
         if given.get(name) is not None:
             facts[option], readers[option] = given[name], reader
     notes += [f"task {task.name}: retry_kwargs: {name}" for name in given if name not in ("max_retries", "countdown")]
-    return normalised(facts, readers, [])
+    return normalised(facts, readers, notes=[])
 
 
 def class_names(task: Any, option: str) -> list[str]:

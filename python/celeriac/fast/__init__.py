@@ -37,7 +37,7 @@ def before_fork(worker: Any) -> None:
             require_allowed(app, "tracers")
             tracers.share(worker)
         if found := find_heap(app):
-            found.fill_gaps()
+            found.fill_gaps()  # a child would copy a shared page for each gap of glibc's heap that it uses
 
 
 def prepare(app: Any) -> None:

@@ -47,7 +47,8 @@ class ConsumerBlueprint(Blueprint):
 class Consumer:
     """What the guide "Extensions and Bootsteps" documents of `celery.worker.consumer.Consumer`."""
 
-    # Task messages go from the messenger to the pool, and do not pass through this object.
+    # Task messages go from the messenger to the pool, and do not pass through this object. Using a `Missing` attribute
+    # raises an error. With `handles_messages`, even `--ignore-unsupported` cannot leave out the step that uses it.
     strategies, apply_eta_task, on_task_message, on_task_request = Missing(), Missing(), Missing(), Missing()
     on_unknown_task = Missing()
     on_unknown_message, on_invalid_task, on_decode_error, create_task_handler, loop = (
@@ -135,7 +136,7 @@ class Consumer:
         runner = self.controller.runner
         runner.prepare_coroutines()
         runner.update_tasks()
-        tasks = {name: task_facts(task, []) for name, task in self.app.tasks.items()}
+        tasks = {name: task_facts(task, notes=[]) for name, task in self.app.tasks.items()}
         changed = {name: facts for name, facts in tasks.items() if facts != self.declared.get(name)}
         self.declared = tasks
         if not messenger.is_connected():

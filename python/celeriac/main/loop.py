@@ -59,7 +59,10 @@ class Loop:
             self.leave(end)
 
     def set_up(self) -> bool:
-        """Does what Celery does before its steps start, and reports the app. Returns whether that succeeded."""
+        """Does what Celery does before its steps start, and reports the app. Returns whether that succeeded.
+
+        The *policy*, which the messenger derives from the settings, says which cures are on.
+        """
         worker = self.worker
         # The messenger writes the pidfile.
         pidfile, worker.pidfile = worker.pidfile, None
@@ -67,7 +70,7 @@ class Loop:
             worker.on_start()
             worker.pidfile = pidfile
             preloaded.before_pool()
-            if worker.runner.uses_celery_pool:  # it forks at once, and its children inherit the handlers
+            if worker.runner.uses_celery_pool:  # it forks at once, so the handlers and the policy must come first
                 self.take_process()
                 fetch_policy(worker.app, self.link)
             worker.runner.prepare_coroutines()
@@ -104,13 +107,13 @@ class Loop:
         self.worker.hub.add_reader(self.link.fileno(), lambda: None)  # a request only has to wake the loop
         try:
             while True:
-                phases.turn()
+                phases.turn()  # one round of the event loop: due timers, then sockets
                 for _ in range(BATCH):
                     if not self.link.has_message():
                         break
                     if end := self.requests.handle_next():
                         return end
-                with phases.guarded():
+                with phases.guarded():  # handles what the app raises as Celery's worker does
                     runner.run_waiting()
         finally:
             self.worker.hub.remove(self.link.fileno())

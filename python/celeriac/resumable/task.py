@@ -97,7 +97,10 @@ class Resumable:
 
 
 class SendsToken(Task):
-    """Adds a random token to a call with a given id. It comes last, since the app's classes may choose that id."""
+    """Adds a random token to a call with a given id, so that it ignores the checkpoints of earlier calls with that id.
+
+    This is the last base class, since the app's classes may choose the id.
+    """
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
         task_id = args[2] if len(args) > 2 else options.get("task_id")
@@ -137,7 +140,7 @@ def perform_eagerly(task: Any, call: Callable[[], Any]) -> Any:
 
 def perform_stored(run: StoredRun, call: Callable[[], Any]) -> Any:
     run.request.update(celeriac_run=run, celeriac_arguments=digest(run.request.args, run.request.kwargs))
-    hide_handovers()
+    hide_handovers()  # from Sentry and OpenTelemetry, which would record them as errors
     run.load()
     return perform(run, call)
 

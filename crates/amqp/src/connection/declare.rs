@@ -110,9 +110,8 @@ fn current_value(reason: &str) -> &str {
     reason.rsplit_once("but current is ").map_or("", |(_, current)| current)
 }
 
-/// Whether a queue is refused only because one side expects a quorum queue and the other a classic one. A
-/// queue that is declared without a type has the default type of its virtual host, which may have changed
-/// since.
+/// Whether a queue is refused only because one side expects a quorum queue and the other a classic one. A queue that is
+/// declared without a type has the default type of its virtual host, which may have changed since.
 fn differs_in_type(reason: &str) -> bool {
     reason.starts_with("PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue ")
         && !current_value(reason).contains("'stream'")

@@ -39,7 +39,6 @@ pub(crate) fn declaration(name: &str, purpose: Purpose) -> Queue {
     queue
 }
 
-/// The queue of a ledger, after its declaration.
 pub(crate) struct Declared {
     pub name: String,
     pub purpose: Purpose,
@@ -84,8 +83,7 @@ impl LedgerQueue {
         Ok(LedgerQueue { name, is_new, may_delay, link, channel, publishers, deliveries, ends })
     }
 
-    /// Whether another process holds the ledger: the queue has an active consumer, but has delivered nothing to this
-    /// one.
+    /// Whether another process holds the ledger: the queue has an active consumer, but has delivered nothing here.
     pub(super) async fn delivers_elsewhere(&self) -> Result<bool, Error> {
         let (_, consumers) = counts(&self.link, &self.channel, &self.name).await?;
         Ok(consumers > 0 && self.deliveries.is_empty())
@@ -116,11 +114,11 @@ impl LedgerQueue {
     }
 
     pub(super) fn acknowledge(&self, tags: &[u64]) -> Result<(), Error> {
-        self.channel.send(tags.iter().map(|tag| method::ack(*tag, false))).map_err(as_loss)
+        self.channel.send(tags.iter().map(|tag| method::ack(*tag, /* multiple */ false))).map_err(as_loss)
     }
 
     pub(super) fn requeue(&self, tag: u64) -> Result<(), Error> {
-        self.channel.send([method::reject(tag, true)]).map_err(as_loss)
+        self.channel.send([method::reject(tag, /* requeue */ true)]).map_err(as_loss)
     }
 
     /// Closes the channel, which ends the consumer and requeues the log in one step. If the consumer were cancelled

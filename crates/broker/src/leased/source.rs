@@ -140,7 +140,6 @@ impl Source {
         }
     }
 
-    /// Whether nothing is left to do for this queue.
     pub(super) fn is_finished(&self) -> bool {
         !self.is_subscribed && self.slots == 0 && self.demands.is_empty() && self.leases.outbox.is_idle()
     }
@@ -175,10 +174,9 @@ impl Source {
             self.leases.release_waiting(now);
         }
         if self.next_renewal <= now {
-            // Each lease is extended before half of it has passed, together with those of a similar age.
+            // Every sixth of a lease, those at least a third old are extended: each before half of it has passed.
             self.next_renewal = now + self.limits.lease / 6;
-            // The ids of deleted messages serve to drop late copies. Old ones are forgotten once no deletion is
-            // pending.
+            // The ids of deleted messages serve to drop late copies. Old ones are forgotten if no deletion is pending.
             if !self.leases.outbox.has(Change::Delete) {
                 self.leases.deleted.age();
             }

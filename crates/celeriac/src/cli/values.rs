@@ -13,7 +13,6 @@ use crate::Expires;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct List(pub Vec<String>);
 
-/// A JSON array.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Array(pub Vec<Value>);
 

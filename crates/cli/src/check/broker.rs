@@ -46,7 +46,6 @@ impl Role {
         (!addresses.is_empty()).then_some(Role { area, addresses, queues: Vec::new(), uses: Vec::new() })
     }
 
-    /// The transport of the first address.
     fn transport(&self) -> Arc<dyn Transport> {
         self.addresses[0].1.clone()
     }
@@ -152,7 +151,6 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
     [Some(read), write, control].into_iter().flatten().collect()
 }
 
-/// The way in which this kind of broker is examined.
 fn check_of(transport: &dyn Transport) -> Check {
     transport.description().map_or(Check::Queues, |broker| broker.check)
 }

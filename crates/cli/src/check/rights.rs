@@ -22,7 +22,7 @@ struct Denied {
     basics: Vec<String>,
     has_tracking: bool,
     may_block: bool,
-    /// The missing permissions of each use, in the order of the question.
+    /// The missing permissions of each use, in the order in which the uses were sent.
     uses: Vec<Vec<String>>,
 }
 
@@ -96,6 +96,7 @@ pub async fn on_redis(
             .advise("Allow +brpoplpush.");
     }
     for (usage, missing) in uses.iter().zip(&denied.uses) {
+        // While basic rules are missing, no use is reported as having enough permissions.
         if denied.basics.is_empty() || !missing.is_empty() {
             report(usage, missing, about);
         }

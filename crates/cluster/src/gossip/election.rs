@@ -74,8 +74,7 @@ impl Elections {
         Elections { us, rounds: HashMap::new() }
     }
 
-    /// Makes this worker a candidate. If the election was decided already without us, the request came too
-    /// late.
+    /// Makes this worker a candidate. If the election was decided already without us, the request came too late.
     pub(super) fn stand(
         &mut self,
         id: String,
@@ -96,6 +95,7 @@ impl Elections {
         }
         let round = self.rounds.entry(id.clone()).or_insert_with(|| Round::new(now));
         round.reopen(now);
+        // `reopen` keeps an earlier decision on record. If that was made without us, `stand` returns its winner.
         match round.stand(topic, action, now) {
             Ok(()) => self.us.update(&id, round, members, now, actions),
             Err(leader) => actions.push(Action::Elected { id, leader, run: None }),
@@ -115,6 +115,7 @@ impl Elections {
     ) {
         let round = self.rounds.entry(id.to_owned()).or_insert_with(|| Round::new(now));
         round.reopen(now);
+        // `moment` marks the present state of the roster: only members known at the first candidacy must ack.
         round.add_candidate(hostname, candidacy, members.moment(), now);
         self.us.update(id, round, members, now, actions);
         self.trim(actions);
@@ -129,8 +130,7 @@ impl Elections {
         now: f64,
         actions: &mut Vec<Action>,
     ) {
-        // An ack before any candidacy can be ignored: if we become a candidate, each worker sends another
-        // one.
+        // An ack before any candidacy can be ignored: if we become a candidate, each worker sends another one.
         let Some(round) = self.rounds.get_mut(id) else { return };
         round.add_ack(hostname);
         self.us.update(id, round, members, now, actions);

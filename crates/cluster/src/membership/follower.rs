@@ -1,6 +1,5 @@
 //! A worker that follows a leader, or looks for one. The leader broadcasts a *beat* every few seconds, and each change
-//! of its *roster*, the list of members. A *snapshot* is the whole roster, and a *term* is one leader's numbered
-//! tenure.
+//! of its *roster*, the member list. A *snapshot* is the whole roster, and a *term* is one leader's numbered tenure.
 //!
 //! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the beats stop,
 //! followers take turns to send a *probe*, which asks for the leader, and take its place if there is none (see
@@ -40,7 +39,6 @@ const MAX_FIRST_SNAPSHOT_DELAY: f64 = MAX_SNAPSHOT_DELAY / 10.0;
 const SNAPSHOT_RETRY: f64 = 2.0;
 const MAX_SNAPSHOT_RETRY: f64 = 32.0;
 
-/// The state of a follower.
 #[derive(Debug)]
 pub(super) struct Follower {
     leader: Option<KnownLeader>,
@@ -73,6 +71,7 @@ struct KnownLeader {
     size: usize,
     /// It has listened for long enough to know who is alive.
     sure: bool,
+    /// The leader itself, then its successors in order.
     watchers: Vec<NodeId>,
     /// It has announced that it stops.
     has_left: bool,
@@ -103,7 +102,7 @@ impl Follower {
         self.search.step = Step::Idle;
     }
 
-    /// Goes on after a stall. A worker that has never had a leader (`is_first`) looks for one at once.
+    /// Goes on after this worker has stalled. If it has never had a leader (`is_first`), it looks for one at once.
     pub(super) fn resume(&mut self, now: f64, is_first: bool) {
         self.lag.on_stall();
         self.search.on_stall();
@@ -127,7 +126,6 @@ impl Follower {
         }
     }
 
-    /// The wait for the next beat begins.
     fn expect_beat(&mut self, now: f64) {
         self.last_beat = now;
         self.roll_call = RollCall::default();
@@ -203,6 +201,7 @@ impl Follower {
         let is_member = members.roster.has(&beat.hostname, beat.node);
         if let Some(leader) = self.leader.as_ref().filter(|_| self.has_leader(cx.now.steady)) {
             let is_same = leader.node == beat.node;
+            // Our leader may keep its term, or raise it by up to `MAX_RAISE` (`terms.rs`).
             if is_same && terms.is_raise(beat.term) {
                 return Ok(());
             }
@@ -217,6 +216,7 @@ impl Follower {
                 return Err(MembershipError::Stale("beat"));
             }
         }
+        // A term that is far ahead is refused, unless this worker has no term yet or a member repeats that term.
         terms.check_jump(beat, is_member)
     }
 
@@ -238,7 +238,7 @@ impl Follower {
         if is_new_leader {
             self.absence_grace_end = now + ABSENCE_GRACE;
             self.snapshot_retry = SNAPSHOT_RETRY;
-            // The new leader has not been asked.
+            // A later time is the backoff of requests to the old leader, which does not apply to the new one.
             self.snapshot_due = self.snapshot_due.filter(|due| *due <= now + MAX_SNAPSHOT_DELAY);
         }
     }
@@ -329,6 +329,7 @@ impl Follower {
         if !self.needs_snapshot((snapshot.node, snapshot.term, snapshot.version), members, terms) {
             return Err(MembershipError::Stale("snapshot"));
         }
+        // A new or unsure leader may lack living members, so `replace` gets the end of their grace period.
         let is_uncertain = cx.now.steady < self.absence_grace_end || !self.has_certain_leader(cx.now.steady);
         (self.snapshot_due, self.snapshot_retry) = (None, SNAPSHOT_RETRY);
         members.replace(snapshot, is_uncertain.then_some(self.absence_grace_end), cx);

@@ -28,8 +28,7 @@ pub(super) async fn read(monitor: &Monitor, name: &str, load: QueueLoad, limited
     } else if messages > 0 && !quirks.speaks_amqp {
         // RabbitMQ cannot be browsed. A message that a broker does not show counts as due.
         if let Ok(Some((count, etas))) = tokio::time::timeout(TIMEOUT, look(monitor, name)).await {
-            // The look may find more messages than were counted. With the old count, a new countdown would hide a due
-            // task.
+            // The look may find more than was counted. With the old count, a new countdown would hide a due task.
             (messages, shown) = (messages.max(count as u64), Shown { etas, at });
         }
     }

@@ -1,5 +1,4 @@
-//! Asks workers for the tasks that they had started or scheduled before the monitor listened, and adds those to the
-//! history.
+//! Asks workers for the tasks that they had started or scheduled before the monitor listened, for the history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +50,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
 /// Takes up to `at_once` workers whose earlier tasks are unknown, and counts them as asked.
 fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
     let mut live = monitor.live();
+    // Workers are asked only if the monitor has caught up with all events within the last three seconds.
     let is_current = live.disconnected.is_none() && now() - live.caught_up < 3.0;
     let workers = live.cluster.workers.iter_mut();
     let due = workers.filter(|(_, worker)| {
@@ -69,7 +69,7 @@ async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<u
     let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
     let mut found = Vec::new();
     // Waits for the rate limit of questions, which only a large cluster has.
-    monitor.turn(1, workers.len()).await;
+    monitor.turn(/* questions */ 1, workers.len()).await;
     for reply in monitor.ask(workers, command, arguments).await? {
         let queues = monitor.live().cluster.workers.get(&reply.node).and_then(|worker| worker.queues.clone());
         let entries = reply.value.as_list().unwrap_or_default().iter().take(MAX_TASKS);
@@ -98,6 +98,7 @@ fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, 
     let id = request.get("id")?.as_str().filter(|id| (1..256).contains(&id.len()))?;
     let (eta, started) = (entry.get("eta"), request.get("time_start").and_then(Value::as_f64));
     let key = request.get("delivery_info").and_then(|info| info.as_map()?.get("routing_key")?.as_str());
+    // The answer names no queue. It is taken to be the worker's only one, or the one named like the routing key.
     let queue = queues.iter().find(|queue| queues.len() == 1 || Some(queue.as_str()) == key);
     let mut fields =
         Map::from_iter([("eta", eta.cloned().into()), (ONLY_QUEUE, Value::from(queue.map(String::as_str)))]);

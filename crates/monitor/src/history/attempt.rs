@@ -30,8 +30,7 @@ pub(crate) struct Attempt {
     /// Whether its worker has died while it ran.
     #[serde(skip_serializing_if = "is_default")]
     pub is_lost: bool,
-    /// Whether it has ended by calling `replace`. Its state is then pending, until the replacement arrives under the
-    /// same id.
+    /// Whether it has ended by calling `replace`. It is then pending until the replacement arrives under the same id.
     #[serde(skip_serializing_if = "is_default")]
     pub is_replaced: bool,
     /// Whether it runs such a replacement.
@@ -50,7 +49,9 @@ impl Attempt {
         match self.state {
             State::Unknown if self.is_lost => "lost",
             State::Pending if self.is_replaced => "replaced",
+            // Besides `replace`, only a handover ends an attempt as pending.
             State::Pending if self.ended.is_some() => "handed over",
+            // Its worker has gone before the start, so the message is back in its queue.
             State::Pending if self.received.is_some() && self.started.is_none() => "returned",
             state => state.name(),
         }

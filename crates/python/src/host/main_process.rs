@@ -259,8 +259,7 @@ impl MainProcess {
         self.0.is_starting.store(is_starting, Ordering::Relaxed);
     }
 
-    /// Whether `task_received` has receivers. `signals.rs` sets it, and the pool then holds each task until they have
-    /// run.
+    /// Whether `task_received` has receivers. `signals.rs` sets it. The pool then holds each task until they have run.
     pub(crate) fn has_task_receivers(&self) -> &AtomicBool {
         &self.0.has_task_receivers
     }

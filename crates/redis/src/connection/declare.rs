@@ -152,8 +152,7 @@ fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<
     Ok(entries)
 }
 
-/// What two declarations of an exchange must agree on. `durable` is left out: Redis keeps either everything or
-/// nothing.
+/// What two declarations of an exchange must agree on. `durable` is left out: Redis keeps everything or nothing.
 fn exchange_arguments(exchange: &Exchange) -> String {
     json(exchange.arguments.clone())
 }

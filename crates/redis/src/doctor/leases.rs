@@ -101,7 +101,7 @@ async fn examine_unindexed(queries: &Queries, report: &mut Report) -> Result<(),
     while let Some(page) = scan.next_page().await? {
         let tags: Vec<_> = page.into_iter().step_by(2).collect();
         // The script returns those of the tags that have no time in the index.
-        found.extend(texts(queries.ask("timeless", false, &tags).await?));
+        found.extend(texts(queries.ask("timeless", /* repair */ false, &tags).await?));
         report.is_partial |= found.len() > MAX_ENTRIES;
         found.truncate(MAX_ENTRIES);
     }

@@ -9,7 +9,6 @@ use super::consumer::Consumer;
 use super::held::MAX_FETCH;
 use crate::signals::EndReason;
 
-/// How a session ends.
 enum End {
     /// An orderly close. The session's handle may wait for the reply, and a closing connection for the sender's drop.
     Closed(Option<Reply>, Option<mpsc::Sender<()>>),
@@ -40,6 +39,7 @@ pub(super) async fn run(mut consumer: Consumer, mut commands: mpsc::UnboundedRec
 
 /// Waits for something to do, and does all that there is.
 async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Command>) -> Result<(), End> {
+    // The session is *in line* while it has a blocking pop on each of its lists, as Celery's idle workers do.
     let (renews, can_fetch, is_in_line) =
         (consumer.renews_leases(), consumer.can_fetch(), consumer.is_in_line());
     // A poll asks whether the lists have messages. That is needless while a fetch is due and only waits for room. If
@@ -84,7 +84,7 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
     consumer.join_line().await.map_err(End::Lost)
 }
 
-/// Carries out a command; `None` when the handle of the session was dropped.
+/// Carries out a command (`command.rs` explains each); `None` when the handle of the session was dropped.
 async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<(), End> {
     match command.ok_or(End::Closed(None, None))? {
         Command::Subscribe(subscription, reply) => answer(reply, consumer.subscribe(&subscription).await)?,

@@ -61,6 +61,7 @@ impl WornCountdowns {
         let queue = queues.iter().find(|queue| *queue.name() == *delivery.queue)?;
         let limit = queue.delivery_limit().filter(|limit| *limit > 0);
         let is_worn = returns >= limit.map_or(RETURNS, |limit| limit.min(RETURNS));
+        // Replacing countdowns is part of the cure `celeriac_fetch_past_countdowns`.
         (is_worn && !evicts(queue) && self.consumer.app.policy.fetches_past_countdowns).then(|| {
             let mut copy = Box::new(delivery.message.clone());
             forget_queue_counts(&mut copy);
@@ -68,8 +69,7 @@ impl WornCountdowns {
         })
     }
 
-    /// Sends the copy as soon as `turns` allows. If the ETA comes [`NEAR`] first, the dispatch machine gets the
-    /// original.
+    /// Sends the copy as soon as `turns` allows. If the ETA comes [`NEAR`] first, the machine gets the original.
     pub(super) fn replace(
         &mut self,
         mut request: Box<Request>,
@@ -80,8 +80,8 @@ impl WornCountdowns {
         let Ok(left) = (eta - self.consumer.producer.now() - NEAR).to_std() else {
             return machine.handle(Input::Received(request, Some(eta)));
         };
-        // Up to that limit, waiting originals are exempt from the prefetch count. No `release_outside` has to follow,
-        // because on RabbitMQ only the machine keeps track of exemptions.
+        // `hold_outside` exempts up to `eta_task_limit` waiting originals from the prefetch count. No `release_outside`
+        // has to follow, because on RabbitMQ only the machine keeps track of exemptions.
         if self.copies.len() < self.consumer.settings.eta_task_limit {
             machine.hold_outside(&mut request.ack.ticket, &request.info.origin.queue);
         }

@@ -63,8 +63,7 @@ pub trait Backend: Send + Sync {
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str);
 
     /// Stores the state `REVOKED` for ids of a revoke command that no worker reports itself. It may handle only some,
-    /// and returns the rest for another call. `is_late` says that the ids have waited for an outage of the store to
-    /// end.
+    /// and returns the rest for another call. `is_late` says that the ids have waited out an outage of the store.
     async fn mark_revoked(&self, ids: Vec<String>, is_late: bool) -> Vec<String>;
 
     /// Fails a task of a dead worker with `WorkerLostError`. Returns false if it had a final state, and an error if

@@ -81,8 +81,7 @@ impl Reader {
 
     /// Deletes any task that [`next`](Self::next) has returned.
     pub(super) async fn delete_passed(&mut self, tag: u64) -> Result<(), Error> {
-        // The last task is not counted as passed: either it is deleted here, or it replaces the deleted one in that
-        // count.
+        // The last task is not counted as passed: it is either deleted here, or replaces the deleted one in that count.
         self.last = None;
         self.turn.session.settle(&[Settlement::Ack(tag)]).await
     }

@@ -2,7 +2,6 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | judge | the recovery coordinator: the one worker that reads the log, and fails the tasks of dead workers |
 //! | poll | a request for the log's numbers of entries and of readers |
 //! | loss | the death of another worker, which may have been the judge |
 //!
@@ -52,7 +51,6 @@ enum Mode {
     Alert,
 }
 
-/// How a poll has ended.
 enum Outcome {
     /// The log needs no judge, or this worker has had its turn.
     Done,
@@ -60,11 +58,10 @@ enum Outcome {
     LostRace,
 }
 
-/// Never returns.
 pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> ! {
     let mut poller = Poller::new(consumer, log);
     let mut retries = Backoff::new(RETRY, LONGEST_RETRY.min(poller.idle_interval));
-    log.broker.reached(0).await;
+    log.broker.reached(/* reconnects */ 0).await;
     while consumer.shutdown.current() == Shutdown::No {
         let reconnects = log.broker.reconnects();
         match poller.poll().await.inspect_err(|error| log.notice(error)) {
@@ -105,6 +102,7 @@ impl<'a> Poller<'a> {
     /// Polls the log. If it needs a judge, this returns only after this worker's turn.
     async fn poll(&mut self) -> Result<Outcome, Error> {
         let log = self.log;
+        // After a permanent error, such as missing rights, `notice` pauses all use of the log for a while.
         if log.is_denied() {
             return Ok(Outcome::Done);
         }

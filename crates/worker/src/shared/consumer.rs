@@ -40,7 +40,6 @@ pub struct Consumer {
     /// The broker of `celeriac_control_url`.
     pub(crate) second_broker: Option<Arc<BrokerConnection>>,
     pub(crate) queues: ConsumedQueues,
-    /// Runs the tasks.
     pub(crate) pool: Pool,
     pub(crate) tasks: Arc<TaskEntries>,
     pub(crate) requests: Arc<HeldRequests>,

@@ -101,9 +101,10 @@ async fn start(
 ) {
     let broker = consumer.control_broker();
     let mut reconnect = Reconnect::new(broker.transport.clone());
+    // This flag tells mingle whether the broker itself was down. `reconnect.wait` returns its value.
     broker.set_broker_was_down(false);
     if report.is_none() {
-        reconnect::spread().await;
+        reconnect::spread().await; // a random wait, so that not all workers log in at once
     }
     loop {
         // The worker's lifecycle state describes only the broker of the tasks, so these steps do not change it.

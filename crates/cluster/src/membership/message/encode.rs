@@ -8,7 +8,6 @@ use crate::membership::member::{Departure, Member, MemberChange, Reason};
 use crate::node_id::NodeId;
 
 impl Message {
-    /// The dict that is sent.
     pub fn to_value(&self) -> Value {
         let kind = [("type", self.kind().into())];
         Value::Map(kind.into_iter().chain(fields(self)).collect())

@@ -59,6 +59,7 @@ pub(super) fn claim(db: &Connection, source: &str, own: &[String]) -> Result<()>
 /// The request's `rests` are the sources that it holds back. A source is unserved if no worker has run it for a lease's
 /// time. Then, or while all workers hold it back, it `is_passed`: other tasks of a lane may overtake its tasks.
 pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -> Result<()> {
+    // `clock.lease` is the current time in seconds on a clock that skips outages. `CONSTANTS.lease` is a duration.
     let lapsed = clock.lease - CONSTANTS.lease;
     db.change(
         "UPDATE celeriac_limit_source SET served = ?1, wanted = ?1 WHERE wanted IS NULL",
@@ -77,10 +78,12 @@ pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -
             params![source, clock.lease],
         )?;
     }
+    // A worker that wants a source sends a request within `max_step` seconds, and `wanted` may lag by one more second.
+    // So if `served` is further ahead than that, all workers hold the source back.
     let sql = "UPDATE celeriac_limit_source SET (is_unserved, is_passed) = (served < ?1, served < ?1 OR served > wanted + ?2)
                WHERE (is_unserved, is_passed) != (served < ?1, served < ?1 OR served > wanted + ?2)";
     if db.change(sql, [lapsed, CONSTANTS.max_step + 1.0])? > 0 {
-        // A flag has changed, so the order within the lanes is checked again at once.
+        // A flag has changed. `review` is when a lane's order is checked again (`passing.rs`), and 0 means at once.
         db.change("UPDATE celeriac_limit_passing SET review = 0", [])?;
     }
     Ok(())

@@ -33,7 +33,7 @@ pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
         received: [local_time(query.get("received_start"))?, local_time(query.get("received_end"))?],
         order: order(query.get("sort_by"))?,
         offset: query.parsed("offset", "int")?.unwrap_or(0).max(0),
-        limit: query.parsed("limit", "int")?.unwrap_or(-1),
+        limit: query.parsed("limit", "int")?.unwrap_or(-1), // negative for no limit
     };
     let seqs = site.monitor.history.read(move |db| tasks::list(db, &listing)).await?;
     // A million tasks would not fit into memory, so the object is streamed. Each entry but the first begins with a comma.

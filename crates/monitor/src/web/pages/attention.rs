@@ -65,8 +65,7 @@ pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     }
     all.extend(of_limits(live));
     all.extend(of_schedule(&live.schedule));
-    // This has no count, which would contradict the overview's figure "Failed": that includes retried and dismissed
-    // tasks.
+    // A count here would contradict the overview's figure "Failed", which includes retried and dismissed tasks.
     if let Some(age) = recent.failure_age {
         let text = format!("There are failures to retry or dismiss. The newest was {} ago.", seconds(age));
         all.push(finding("warning", [&text, "", ""], "/failures"));

@@ -146,7 +146,7 @@ async fn process(site: &Site, task: &Task) -> Option<Process> {
     }
     let (control, id) = (site.monitor.asking(&[name.to_owned()]), task.id.clone());
     // The rate limit counts two questions, because the client first finds celeriac's workers by `stats`.
-    let may_ask = || site.monitor.lets_page_ask(2, 1);
+    let may_ask = || site.monitor.lets_page_ask(/* questions */ 2, /* workers */ 1);
     let found =
         site.processes.get_if(&task.id, may_ask, async move { Process::ask(control, &id).await }).await;
     if let Some(worker) = site.monitor.live().cluster.workers.get_mut(name) {
@@ -163,7 +163,7 @@ async fn keys_of(site: &Site, id: &str) -> Option<Keys> {
 /// Why a task waits in a worker. All workers are asked, because one that may still pass the task on has sent no event.
 async fn reason(site: &Site, id: &str) -> Option<String> {
     let (control, asked) = (site.monitor.asking(&[]), id.to_owned());
-    let may_ask = || site.monitor.lets_page_ask(1, 0);
+    let may_ask = || site.monitor.lets_page_ask(/* questions */ 1, /* all workers */ 0);
     site.reasons.get_if(id, may_ask, async move { why_it_waits(control, &asked).await }).await?
 }
 

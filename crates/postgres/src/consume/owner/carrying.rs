@@ -60,7 +60,7 @@ impl Owner {
     fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
         // A worker that does not renew its leases acts like Celery, which requeues running tasks when it reconnects.
         let keeps_running = self.terms.is_some_and(|terms| terms.renews);
-        // The marks show whether the server has restarted or failed over, in which case some tasks must run again.
+        // *Marks* (`lost.rs`) are values that change when the server restarts or fails over. Some tasks then run again.
         let marks = lock(&self.marks).clone();
         lock(&self.carried).iter().flat_map(|session| session.ends(&marks, keeps_running)).collect()
     }

@@ -50,6 +50,7 @@ impl Driver {
             process.signal(Signal::KILL);
             let _ = tokio::time::timeout(KILL_TIMEOUT, process.ended()).await;
         }
+        // Only a parent learns the exit status, so any other main process counts as killed (a negative signal number).
         let status = spawned.as_mut().map_or(-Signal::KILL.as_raw(), Owned::reap);
         let _ = self.events.send(Event::Gone { status });
     }
@@ -58,6 +59,7 @@ impl Driver {
         let number = |value: &Value| {
             value.as_i64().and_then(|number| i32::try_from(number).ok()).ok_or_else(|| unexpected(message))
         };
+        // `forked` has the child's slot, and then its process id or the reason why the fork has failed.
         match parts(message) {
             Some(("forked", [_, reason @ Value::String(_)])) => self.link.forked(Err(refused(reason))),
             Some(("forked", [_, pid])) => {

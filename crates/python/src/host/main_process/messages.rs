@@ -1,5 +1,6 @@
 //! Marshals the requests to the main process, and reads its answers. `python/celeriac/main/requests.py` handles them.
 //! Each request is a tuple that begins with its kind. `seq` is the number that its answer repeats.
+//! `tuple(n)` announces `n` items, of which `write_message` writes four: request, body, content type and encoding.
 
 use celeriac_protocol::{EncodedBody, Map, Value};
 
@@ -21,8 +22,7 @@ pub enum About<'a> {
 pub enum Lost<'a> {
     /// The child died: the text of Celery's `WorkerLostError`.
     Lost(&'a str),
-    /// The task has exceeded this hard time limit. It is an int or a float, as in the app, since the two print
-    /// differently.
+    /// The task has exceeded this hard time limit: an int or a float, as in the app, since the two print differently.
     Timeout(&'a Value),
     /// The tracer failed: the exception's repr, and its traceback.
     Internal { exception: &'a str, traceback: &'a str },
@@ -92,6 +92,7 @@ pub(super) fn fork(index: u32) -> Writer {
     build(|writer| writer.tuple(2).str("fork").uint(index.into()))
 }
 
+/// Passes a task to Celery's own pool. `token` is its number there (`celery_pool.rs`).
 pub(super) fn task(token: u64, call: &Call<'_>) -> Writer {
     let mut writer = Writer::new();
     call.write_message(writer.tuple(7).str("task").uint(token).str(call.name));

@@ -36,7 +36,6 @@ pub(super) struct Startup {
 }
 
 impl Startup {
-    /// With the timeout that is set.
     pub(super) fn new(timeout: Duration, now: Instant) -> Self {
         let timeout = timeout.max(MIN_TIMEOUT);
         Startup { timeout, usual_timeout: timeout, has_succeeded: false, not_before: Some(now), failures: 0 }

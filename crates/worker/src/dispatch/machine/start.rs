@@ -6,7 +6,8 @@
 //! that slot. They never wait for a further one.
 //!
 //! Short tasks may go *ahead*: the executor gets them before a slot is free. A task that is suspected of killing
-//! workers runs *alone*, with no other beside it.
+//! workers runs *alone*, with no other beside it. The limit store and the queues take *turns* at free slots.
+//! `interface.rs` explains the fields of `facts`, and `machine.rs` those of `waiting` and `link`.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ const ALONE: Duration = Duration::from_secs(300);
 /// About ten years.
 const FOREVER: Duration = Duration::from_secs(300 << 20);
 
-/// The list of `Waiting` that has the next task.
+/// The list that has the next task. `Admitted` tasks are from the limit store, and `Elsewhere` ones await a question.
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
     Admitted,
@@ -39,6 +40,7 @@ enum Source {
 impl<T: Task> Machine<T> {
     /// The number of tasks that have a slot, or are ahead of the slots.
     pub(super) fn busy(&self) -> usize {
+        // The tasks of this connection, of earlier ones and of the limit store. `load` is the executor's own count.
         let counted =
             self.session.with_executor() + self.orphans.with_executor() + self.stored.with_executor();
         self.facts.load.min(counted)
@@ -85,18 +87,19 @@ impl<T: Task> Machine<T> {
         let (now, is_busy) = (self.facts.now, self.busy() > 0);
         self.alone_until.take_if(|until| !is_busy || *until <= now);
         let depth = self.depth();
-        // An app that gets `task_received` must not hear of tasks that may be recalled, so none goes beyond
-        // `depth.kept`.
+        // The executor may have `depth.kept` unsettled deliveries, or `depth.most` while tasks are short. Those beyond
+        // `kept` may be recalled, so an app that gets `task_received` (`is_observed`) must not hear of them.
         let most = if self.facts.is_observed { depth.kept } else { depth.most };
         let is_store_next = self.link.store_is_due && self.link.is_stores_turn;
         while self.advance_check()
             && !self.facts.is_held_back
             && let Some((source, ticket)) = self.next(is_store_next)
         {
-            // The burst is 16 questions, and two for each slot.
+            // Each new check moves `asked_until` on by `QUESTION`. The burst is 16 questions, and two for each slot.
             let may_ask = || self.asked_until < now + QUESTION * (16 + 2 * self.facts.slots as u32);
             let asks = ticket.is_suspect && (source == Source::Elsewhere || ticket.runs_alone || may_ask());
-            // A countdown in the executor would pass an urgent task that is still in its queue.
+            // A countdown in the executor would pass an urgent task that is still in its queue. So tasks from outside
+            // the line go ahead only while `pace` expects that some can start soon.
             let may_go_ahead = self.submitted() < most && (source == Source::Line || self.pace.ahead() > 0);
             let needs_slot = if asks { !ticket.runs_alone } else { !may_go_ahead };
             let is_full = self.free() == 0;
@@ -145,7 +148,7 @@ impl<T: Task> Machine<T> {
         // A task that has waited too long for the worker to empty goes back to its queue.
         let is_late = |check: &mut Check<T>| !check.is_asked && now >= check.since + ALONE;
         if let Some(check) = self.waiting.checking.take_if(is_late) {
-            self.end(check.task, Fate::Postpone(0));
+            self.end(check.task, Fate::Postpone(/* least deaths */ 0));
         }
         let is_held_up = self.is_held_up();
         let Some(mut check) = self.waiting.checking.take() else { return self.alone_until.is_none() };
@@ -245,13 +248,13 @@ impl<T: Task> Machine<T> {
         match fate.unwrap_or(Fate::Run) {
             Fate::Wait => {
                 let next = now + self.jitter(ASK_AGAIN);
-                self.set_aside(task, next, false);
+                self.set_aside(task, next, /* is_first */ false);
             }
             Fate::Run => {
                 let Ticket { runs_alone, is_last_attempt, .. } = *task.ticket();
                 self.alone_until = runs_alone.then(|| now + if is_last_attempt { FOREVER } else { ALONE });
                 task.ticket_mut().is_suspect = false;
-                self.submit(task, false);
+                self.submit(task, /* is_ahead */ false);
             }
             fate => self.end(task, fate),
         }
