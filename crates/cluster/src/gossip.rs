@@ -41,7 +41,6 @@ const MAX_MEMBERS: usize = 5_000;
 pub struct Config {
     /// The node's name.
     pub hostname: String,
-    /// The process id.
     pub pid: u32,
     /// Seconds between two checks for lost members.
     pub interval: f64,
@@ -113,7 +112,7 @@ impl Gossip {
 
     /// Goes on after a reconnect. Workers that were not heard since may still be reconnecting.
     pub fn resume(&mut self, now: f64) {
-        self.reconnect_grace.reconnect(now, now - self.checked);
+        self.reconnect_grace.reconnect(now, /* away */ now - self.checked);
         self.checked = now;
     }
 
@@ -155,6 +154,7 @@ impl Gossip {
     fn on_worker(&mut self, event: &Event, is_own: bool, now: f64, actions: &mut Vec<Action>) {
         let is_online = event.subject() == "online";
         let is_offline = event.subject() == "offline";
+        // A worker that comes online may have restarted, so its earlier process is gone too.
         if is_online || is_offline {
             self.elections.on_gone(&event.hostname);
         }
@@ -168,7 +168,7 @@ impl Gossip {
         if is_offline {
             let known = self.members.remove(&event.hostname);
             let mut worker = known.unwrap_or_else(|| Worker::new(event.hostname.as_str()));
-            worker.update(event, now, 0.0);
+            worker.update(event, now, /* lag */ 0.0);
             actions.push(Action::Left(Box::new(worker)));
         } else {
             self.heard(event, now, actions);

@@ -38,7 +38,7 @@ impl Store {
     pub fn new(url: &str) -> Result<Self, Error> {
         #[cfg(feature = "redis")]
         if celeriac_redis_client::serves(url) {
-            return Ok(Store(Arc::new(redis::Redis::new(url, false)?)));
+            return Ok(Store(Arc::new(redis::Redis::new(url, /* is_broker */ false)?)));
         }
         #[cfg(feature = "postgres")]
         if PostgresTarget::serves(url) {
@@ -65,7 +65,7 @@ impl Store {
             _ if scheme != "sentinel" && !scheme.ends_with("+cluster") && split(url).len() > 1 => Ok(None),
             #[cfg(feature = "redis")]
             _ if celeriac_redis_client::serves(url) => {
-                Ok(Some(Store(Arc::new(redis::Redis::new(url, true)?))))
+                Ok(Some(Store(Arc::new(redis::Redis::new(url, /* is_broker */ true)?))))
             }
             #[cfg(feature = "postgres")]
             "postgresql" | "postgres" => Store::new(url).map(Some),

@@ -133,7 +133,7 @@ impl Connection for RedisConnection {
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         self.queue(if self.fanout.has_queue(queue) { "delete_fanout" } else { "delete" }, queue).await?;
-        self.state.sessions.lists_changed(None);
+        self.state.sessions.lists_changed(/* all lists */ None);
         self.fanout.remove_queue(queue).await?;
         lock(&self.publisher.declarations).remove_queue(queue);
         Ok(())

@@ -42,7 +42,6 @@ struct Wanted {
     second_socket: Option<PubSubSink>,
 }
 
-/// Where messages go.
 #[derive(Default)]
 struct Routes {
     /// The session and the queue of each subscription.
@@ -84,7 +83,6 @@ impl FanoutSubscriptions {
         Ok(())
     }
 
-    /// A session starts to consume a queue.
     pub(crate) async fn add_consumer(self: &Arc<Self>, queue: &str, session: u64) -> Result<(), Error> {
         let mut wanted = self.wanted.lock().await;
         if wanted.consumers.entry(queue.to_owned()).or_default().insert(session) {
@@ -95,7 +93,6 @@ impl FanoutSubscriptions {
         Ok(())
     }
 
-    /// A session stops consuming a queue.
     pub(crate) async fn remove_consumer(&self, queue: &str, session: u64) -> Result<(), Error> {
         let mut wanted = self.wanted.lock().await;
         let consumers = wanted.consumers.get_mut(queue);

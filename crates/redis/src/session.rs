@@ -116,6 +116,7 @@ impl Session for RedisSession {
         Some(self)
     }
 
+    /// The time up to which no other worker can get these deliveries. It is unrelated to the module `claim`.
     fn claim(&self) -> Option<Arc<Claim>> {
         Some(self.connection.claim.clone())
     }

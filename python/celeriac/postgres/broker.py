@@ -54,7 +54,7 @@ class Broker:
     def __init__(self, address: Address) -> None:
         self.pid = os.getpid()
         self.server = Server(address)
-        self.chores = Chores(self.server)  # the server calls that such senders postpone
+        self.chores = Chores(self.server)  # the server calls that senders in the app's transactions postpone
         self.topology = Topology(self.server, self.chores)
         self.owner = Owner(self.server, self.topology)  # the subscriptions, the claimed messages and their lease
         self.poller = Poller(self.owner)
@@ -145,6 +145,7 @@ def leave_all() -> None:
     for broker in list(brokers.values()):
         if broker.pid == os.getpid() and broker.commits.is_running.locked():
             broker.commits.look()
+        # `predecessors` are this process's earlier owner ids, under which the server may still hold messages.
         if broker.pid == os.getpid() and (broker.owner.id is not None or broker.owner.predecessors):
             deadline = monotonic() + EXIT_TIMEOUT
             with suppress(Lost, Refused), broker.server.turn(deadline):

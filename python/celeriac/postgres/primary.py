@@ -29,7 +29,8 @@ REFUSALS = re.compile(
     r"|invalid (\w+ value|connection option)|could not match \d+ "
 )
 
-#: The brokers whose schemas this process or its parent has seen. They are not reinstalled: a restore may be running.
+#: The `place` (URL and schema) of each schema that this process or its parent has seen. If one of these is missing
+#: later, it is not reinstalled: a restore may be running.
 seen: set[tuple[str, str]] = set()
 
 
@@ -78,6 +79,7 @@ def examine(link: Link) -> Link:
 def install(link: Link) -> None:
     address = link.address
     has_seen = address.place in seen or is_of_running_task(address)
+    # `False` says that no user has asked for the installation. The step is "ready" if nothing is to be done.
     step, reason, _ = link.call(schema.script("state.sql"), has_seen, False, deadline=monotonic() + SCHEMA_TIMEOUT)
     if step == "refuse":
         raise address.refusal(reason)

@@ -62,6 +62,7 @@ def retry_policy(name: str, value: Any, notes: Notes) -> Any:
 
 
 KINDS: dict[str, Reader] = {"flag": spelled_flag, "number": KEPT, "seconds": SECONDS, "text": text}
+#: `ALL` has celeriac's own settings. Those that the messenger reads have a kind, which is a key of `KINDS`.
 REPORTED = [name for name, kind in ALL.items() if kind]
 #: The settings that the messenger acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
 READERS: dict[str, Reader] = {

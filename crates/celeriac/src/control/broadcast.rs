@@ -17,7 +17,6 @@ use crate::client_parts::ClientParts;
 use crate::mailbox::Mailbox;
 use crate::{ControlError, environment};
 
-/// The most replies that are collected.
 const MAX_REPLIES: usize = 100_000;
 /// The size at which no further replies are collected.
 const MAX_BYTES: usize = 256 << 20;
@@ -83,9 +82,10 @@ async fn prepare(
 ) -> Result<(Message, Result<(), Error>), ControlError> {
     let rows = RevokeRows::of(app.producer.publisher(), &request);
     let (method, settings) = (request.method.clone(), &app.settings.control);
+    // The request is JSON. The app's codec encodes it again only if the workers would not read that.
     let encoded = async {
         let message = settings.request(request, timeout).map_err(|error| error.to_string())?;
-        by_codec::encode(app.codec.as_deref(), message, &settings.accept, false).await
+        by_codec::encode(app.codec.as_deref(), message, &settings.accept, /* foreign */ false).await
     };
     let message = encoded.await.map_err(|reason| ControlError::Encode { method: method.clone(), reason })?;
     by_codec::keep_revoke(&app.producer, settings, &method, &message).await;

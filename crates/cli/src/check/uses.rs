@@ -63,7 +63,6 @@ impl Use {
     }
 }
 
-/// The queues that the worker consumes.
 pub fn queues(worker: &Worker) -> Vec<TaskQueue> {
     worker.settings.consumed().iter().map(|name| worker.settings.queues.queue(Some(name))).collect()
 }

@@ -63,6 +63,7 @@ async fn listen(
 ) -> Result<!, Error> {
     let topology = event_queue::topology(monitor, transport).exclusive_where_needed(connection);
     connection.declare(&topology).await?;
+    // The queue that celeriac 0.2.0 has declared for this history may still have events.
     if transport.capabilities().queue_limits {
         drain(monitor, connection, &event_queue::former_name(monitor)).await?;
     }
@@ -108,7 +109,7 @@ async fn drain(monitor: &Arc<Monitor>, connection: &dyn Connection, queue: &str)
     connection.delete_queue(queue).await
 }
 
-/// The messages of one transaction.
+/// The messages that one transaction of the history stores.
 #[derive(Default)]
 struct Batch {
     messages: Vec<Message>,
@@ -208,6 +209,7 @@ async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
             task.queue.iter().for_each(|queue| live.queues.count(queue, step, now));
         })?;
         news.changes.iter().try_for_each(|change| timeline::add_change(&writer.db, change))?;
+        // The tasks that a departed worker has held become unknown or returned.
         news.gone.iter().try_for_each(|gone| writer.abandon(gone, now))
     });
     let error = stored.await.err().map(|error| error.to_string());
@@ -223,7 +225,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     let (now, keep) = (now(), monitor.options.purge_offline_workers.as_secs_f64());
     let has_news = {
         let live = &mut *monitor.live();
-        // After even a short delay, heartbeats may be missing, and messages may have left their queues uncounted.
+        // Even after 3 s, less than `TOLERANCE`, heartbeats may be missing, and messages may have left uncounted.
         if now - std::mem::replace(&mut live.caught_up, now) > tolerance.min(3.0) {
             live.listening_since = Some(now);
             live.cluster.after_gap(now);

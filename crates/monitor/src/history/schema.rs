@@ -9,6 +9,7 @@
 //! | `gap` | time in which the monitor may have missed events |
 //! | `change`, `description` | join, leave or loss of a worker; worker, with its software and queues |
 //! | `paused` | paused queue and worker that has consumed it |
+//! | `monitor` | file. `complete_until` is the last time at which the monitor had all events. |
 
 use std::path::Path;
 
@@ -22,6 +23,7 @@ const VERSION: i32 = 1;
 
 /// `task` has only numbers, so that any filter is one quick scan. Names are ids of the texts in `label`. `state` is a
 /// `State`: up to 2 is unfinished, and 5 is failed. `retried` is 1 after an operator's retry, and 2 after a dismissal.
+/// At `check_at`, the monitor asks whether an unfinished task has ended without an event.
 const TABLES: &str = "
 CREATE TABLE label (id INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
 CREATE TABLE task (

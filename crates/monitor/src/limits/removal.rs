@@ -98,6 +98,7 @@ impl<'a> Removal<'a> {
         }
         let done = self.remove_all(is_stopping).await;
         let holds = std::mem::take(&mut self.unconfirmed);
+        // The last exchange (`leaves`) lists all holds (`is_complete`), so the store takes back the other entries.
         let left = self
             .holder
             .exchange(Exchange { holds, is_complete: true, leaves: true, ..Exchange::default() })
@@ -105,7 +106,6 @@ impl<'a> Removal<'a> {
         done.and(left.map(drop).map_err(Error::from))
     }
 
-    /// What it has done, and what it has left.
     pub(crate) fn report(&self) -> Vec<String> {
         let mut lines = vec![format!("{} {}.", self.fate.verb(), counted(self.removed, "task"))];
         for (name, count) in &self.foreign {
@@ -131,13 +131,14 @@ impl<'a> Removal<'a> {
             Some(key) => Query { named: self.client.lanes_of(key).await?, ..Query::default() },
             None => Query { lanes: u32::MAX, ..Query::default() },
         };
+        // `locks` are unique keys, each with the entry that holds it. An entry without a `worker` still waits.
         let Listing { lanes, locks, backlogs, .. } = self.client.own_limited(query).await?;
         // A task that has a chosen unique key may itself wait in the lane of another limit.
         let holders = locks.into_iter().filter_map(|lock| lock.entry).filter(|entry| entry.worker.is_none());
         let chosen = holders.filter(|entry| self.chooses(entry, &backlogs)).map(|entry| entry.id).collect();
         self.remove(chosen).await?;
         for lane in lanes {
-            // Without a bound on the entries that it reads, steady arrivals might never let it end.
+            // `budget` is a generous bound on the entries to read. Without it, steady arrivals might never let it end.
             let (mut budget, mut offset) = (3 * lane.waiting + 10 * u64::from(PAGE), 0);
             while budget > 0 {
                 if is_stopping() {
@@ -148,7 +149,7 @@ impl<'a> Removal<'a> {
                 let elapsed = begun.elapsed().as_secs_f64();
                 let Listing { mut lanes, backlogs, .. } = self.client.own_limited(query).await?;
                 let page = lanes.pop().map(|lane| lane.next).unwrap_or_default();
-                // Tasks that have arrived since the command began stay. They can stand anywhere in the lane.
+                // `seconds` is an entry's wait. Tasks that have arrived since `begun` stay, anywhere in the lane.
                 let old: Vec<_> = page.iter().filter(|entry| entry.seconds >= elapsed).collect();
                 let chosen: Vec<_> = old
                     .iter()
@@ -209,7 +210,7 @@ impl<'a> Removal<'a> {
         !is_foreign
     }
 
-    /// Takes these entries, sends them unless they are to be deleted, and confirms their removal in batches.
+    /// Takes these entries despite their limits, sends those not to be deleted, and confirms their removal in batches.
     async fn remove(&mut self, seizes: Vec<String>) -> Result<(), Error> {
         let mut taken =
             self.holder.exchange(Exchange { seizes, ..Exchange::default() }).await?.taken.into_iter();

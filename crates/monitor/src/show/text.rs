@@ -32,7 +32,7 @@ pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Er
     lines.extend([("new", found.new.summary()), ("old", found.old.summary())]);
     lines.extend((!found.queues.is_empty()).then(|| ("queues", found.queues.join(", "))));
     for (name, text) in lines.into_iter().chain(time.map(|time| ("time", time))) {
-        writeln!(out, "{name:9}{}", printable(&text, false))?;
+        writeln!(out, "{name:9}{}", printable(&text, /* has_lines */ false))?;
     }
     if found.tasks.is_empty() {
         return Ok(());
@@ -92,7 +92,7 @@ pub(super) fn queue(waiting: &Waiting, out: &mut Vec<u8>) -> Result<(), Error> {
         writeln!(out, "later    {} scheduled", count(number))?;
     }
     if let Some(note) = &waiting.note {
-        writeln!(out, "\n{}", printable(note, false))?;
+        writeln!(out, "\n{}", printable(note, /* has_lines */ false))?;
     }
     list(&waiting.next, "sent", |task| task.sent, out)?;
     list(&waiting.scheduled, "scheduled", |task| task.eta, out)
@@ -152,7 +152,7 @@ pub(super) fn task(task: &TaskAnswer, out: &mut Vec<u8>) -> Result<(), Error> {
         [("It is at:", &process.stack), ("At its time limit, it was at:", &task.stack_at_time_limit)]
     {
         if !stack.is_empty() {
-            writeln!(out, "\n{title}\n  {}", printable(&stack.join("\n  "), true))?;
+            writeln!(out, "\n{title}\n  {}", printable(&stack.join("\n  "), /* has_lines */ true))?;
         }
     }
     Ok(())

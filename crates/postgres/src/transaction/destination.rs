@@ -33,7 +33,7 @@ pub(super) struct Destination {
     role: String,
     is_read_only: bool,
     may_send: bool,
-    /// A replica has none.
+    /// `None` on a replica, which cannot assign one.
     transaction_id: Option<String>,
 }
 
@@ -57,7 +57,7 @@ impl Destination {
                 'may_send', {may_send},
                 'transaction_id', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_xact_id()::text END)"
         );
-        ask(transaction, &facts, "", &[]).await
+        ask(transaction, &facts, /* $1 */ "", /* $2 */ &[]).await
     }
 
     /// Checks that this is the broker's database, and that the role may send there. `broker` is `None` until the
@@ -100,7 +100,7 @@ impl Destination {
 
 /// Checks that this is an open transaction that may write, in any database.
 pub(super) async fn ensure_writes(transaction: &mut dyn CallerTransaction) -> Result<(), JoinError> {
-    Destination::with_rights(transaction, "true").await?.ensure_writable()?;
+    Destination::with_rights(transaction, /* may_send */ "true").await?.ensure_writable()?;
     let is_same = ask(transaction, "to_json(pg_current_xact_id_if_assigned() IS NOT NULL)", "", &[]).await?;
     if is_same { Ok(()) } else { Err(no_transaction()) }
 }

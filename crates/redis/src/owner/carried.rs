@@ -25,7 +25,6 @@ pub(super) const LOOK: Duration = Duration::from_millis(50);
 /// The longest time between two renewals of the carried leases.
 const RENEWAL: Duration = Duration::from_secs(10);
 
-/// Whether this connection carries any leases.
 pub(crate) fn carries(connection: &ConnectionState) -> bool {
     lock(&connection.lost_sessions).iter().any(|session| session.carrier.as_ref() == Some(&connection.owner))
 }
@@ -55,12 +54,13 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
             held.clear();
         }
         let pause = RENEWAL.min(connection.client.keys.options.visibility_timeout / 4);
+        // `carried` has the tags that the carrier has last renewed, and the time of that.
         let is_up_to_date =
             session.carried.as_ref().is_some_and(|(tags, at)| *tags == held && at.elapsed() < pause);
         if is_up_to_date {
             continue;
         }
-        // A restart erases the mark, so finding it proves that Redis still has the tasks' writes.
+        // A restart erases the `mark`, a token from the time of connecting. If it exists, so do the tasks' writes.
         if let Some(mark) = session.mark.as_ref().filter(|_| !provisional.is_empty())
             && connection.client.has_mark(mark).await?
         {
@@ -103,6 +103,7 @@ async fn update(
     let (client, Some(own)) = (&connection.client, prefixes.last()) else { return Ok(()) };
     // The tag of a lease is a prefix `owner.session.` and a number. The last prefix is the carrier's.
     let session = own.rsplit('.').nth(1).and_then(|id| id.parse().ok()).unwrap_or_default();
+    // `taken` lists the leases that this connection may hold, so that the next one finds them without a scan.
     held.iter().for_each(|tag| connection.taken.add(session, taken::one(tag)));
     for prefix in prefixes {
         let ended: Vec<_> = acknowledged.iter().map(|tag| format!("{prefix}{tag}")).collect();

@@ -92,13 +92,13 @@ impl Consumer {
         self.connection.renews && (self.held.has_leases() || !self.passed.is_empty())
     }
 
-    /// Whether the lists may have messages, and there is room for some.
+    /// Whether the lists may have messages, there is room for some, and Redis has not refused the last fetch.
     pub(super) fn can_fetch(&self) -> bool {
         let has_room = |queue: &ConsumedQueue| self.held.has_room(queue);
         self.polling.is_due && !self.polling.is_refused && self.queues.with_lists().any(has_room)
     }
 
-    /// A fetch is due unless the new limit certainly adds no room.
+    /// A fetch is due unless the new limit certainly adds no room. `room(0, 0)` is the room with nothing held.
     pub(super) fn set_prefetch(&mut self, prefetch: Prefetch) {
         let before = std::mem::replace(&mut self.held.prefetch, prefetch);
         self.polling.is_due |= match (before, prefetch) {
@@ -158,7 +158,6 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads which lists have changed.
     pub(super) fn read_notifications(&mut self) {
         let lists = self.signals.take_changed_lists();
         if self.line.lists_changed(&lists) {
@@ -269,7 +268,7 @@ impl Consumer {
         queues
     }
 
-    /// Records what a script has found in these queues.
+    /// Records what a script has found. `line` counts the notifications whose messages other consumers have taken.
     fn record_fetch(&mut self, queues: &[(ConsumedQueue, usize)], batch: &Batch) {
         self.polling.is_due = batch.has_more;
         self.polling.has_skipped = queues.len() < self.queues.with_lists().count();

@@ -30,7 +30,6 @@ pub(super) struct LargeMessages {
     exempt: usize,
 }
 
-/// A leased message that is being fetched.
 struct LargeMessage {
     tag: u64,
     /// The name of its lease in Redis.
@@ -98,7 +97,6 @@ impl LargeMessages {
         });
     }
 
-    /// Waits for the next attempt to end.
     pub(super) async fn next(&mut self) -> Option<Result<Attempt, JoinError>> {
         self.attempts.join_next().await
     }

@@ -22,8 +22,7 @@ pub(super) struct LeaseRenewal {
     remaining: Vec<u64>,
     /// When the next batch is due.
     next: Instant,
-    /// The timer for `next`. It is kept, because the session's loop calls `due` in each turn, and new timers are
-    /// costly.
+    /// The timer for `next`. It is kept: the session's loop calls `due` in each turn, and new timers are costly.
     timer: Option<Pin<Box<Sleep>>>,
     /// Time between two batches.
     pause: Duration,

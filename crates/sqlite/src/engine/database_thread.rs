@@ -186,7 +186,6 @@ impl DatabaseThread {
         }
     }
 
-    /// Runs jobs, and fetches messages for sessions with free places.
     fn run_jobs(&mut self, mut jobs: Vec<Box<dyn Job>>) -> Result<(), Error> {
         if jobs.is_empty() && !(self.may_have_messages && self.has_work()?) {
             self.may_have_messages = false;

@@ -44,7 +44,6 @@ pub async fn call_builtin(consumer: &Arc<Consumer>, name: &str, arguments: Map) 
     Commands::default().call(consumer, name, arguments).await
 }
 
-/// The commands of a worker.
 #[derive(Default)]
 pub(crate) struct Commands {
     /// The program's own commands by name. They replace built-in ones.
@@ -91,6 +90,7 @@ impl Commands {
     /// Carries out a command, with protection against panics and commands that hang.
     pub(super) async fn call(&self, consumer: &Arc<Consumer>, name: &str, arguments: Map) -> Answer {
         let call = async {
+            // Commands treat running and waiting tasks differently, and an executor may notice starts late.
             consumer.pool.executor.poll_started();
             if let Some(handler) = self.own.get(name) {
                 return handler.call(consumer.clone(), Arguments(arguments)).await;

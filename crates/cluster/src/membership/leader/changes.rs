@@ -7,8 +7,7 @@ use crate::membership::roster::Roster;
 
 /// Seconds for which changes are collected. The first one after a quiet second is sent at once.
 const BATCH: f64 = 1.0;
-/// The same in a large cluster: when a thousand workers start, their joining need not wake all of them each
-/// second.
+/// The same in a large cluster: when a thousand workers start, their joining need not wake all of them each second.
 const MAX_BATCH: f64 = 2.5;
 /// Between these two bounds, a batch lasts one second for each so many members.
 const MEMBERS_PER_SECOND: f64 = 400.0;
@@ -80,7 +79,6 @@ impl ChangeBatch {
         self.not_before.max(self.last_sent + if self.has_loss() { BATCH_WITH_LOSS } else { batch })
     }
 
-    /// Sends all changes to all workers.
     pub(super) fn send(&mut self, roster: &Roster, term: u64, cx: &mut Context<'_>) {
         self.last_sent = cx.now.steady;
         self.sent = RosterState::of(roster);

@@ -106,6 +106,7 @@ fn evidence(rows: &[Row]) -> Result<f64, String> {
         (totals(open.iter().copied()), totals(open.iter().copied().filter(|row| has_few_runs(row))));
     let rise_of_open = if is_rare(together) { 0.0 } else { possible_rise(together[0], together[1]) };
     let busiest = open.iter().max_by(|one, other| weight(one).total_cmp(&weight(other)));
+    // The three terms are the failures of the conditions 1, 2 and 3. The busiest open name stands in the reason.
     match busiest.filter(|row| weight(row) >= RARE || !is_rare(untested) || rise_of_open > CLEAR_RISE) {
         None => Ok(settled.iter().map(|row| row.possible_rise).fold(rise_of_open, f64::max)),
         Some(row) if row.new.counts.runs == 0 => Err(format!(
@@ -161,6 +162,7 @@ fn finding(row: &Row, tests: f64) -> (Finding, Vec<Trouble>) {
     if !suspicious.is_empty() {
         return (Finding::MaybeWorse, suspicious);
     }
+    // On Celery's workers, an `async def` "succeeds" with a coroutine that nobody awaits.
     let finding = if new.unawaited + old.unawaited > 0 {
         Finding::NotAwaited
     } else if new.runs == 0 {

@@ -70,11 +70,11 @@ pub(super) async fn queue_lengths(State(site): Shared) -> Answer {
     let mut names: BTreeSet<_> = site.monitor.live().cluster.consumers().into_keys().cloned().collect();
     // Flower leaves out a queue that nobody consumes, although it matters most.
     names.extend(site.monitor.live().queues.0.keys().cloned());
-    let (mut queues, limited) = (Vec::new(), limited(&site.monitor.client).await);
+    let (mut queues, in_limit_store) = (Vec::new(), limited(&site.monitor.client).await);
     for name in names {
         let consumers =
             site.monitor.live().cluster.online().filter(|(_, worker)| worker.consumes(&name)).count();
-        let messages = depth(&site.monitor.client, &name).await? + limited.waiting_in(&name);
+        let messages = depth(&site.monitor.client, &name).await? + in_limit_store.waiting_in(&name);
         queues.push(
             json!({ "name": name, "messages": messages, "messages_ready": messages, "consumers": consumers }),
         );

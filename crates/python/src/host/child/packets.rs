@@ -17,7 +17,6 @@ use crate::host::stream::send_with_fds;
 /// The largest packet, which is the size of the child's receive buffer.
 pub(super) const PACKET: usize = 64 << 10;
 
-/// Both ends of the socket.
 #[derive(Debug)]
 pub(super) struct Packets {
     ours: AsyncFd<OwnedFd>,
@@ -49,7 +48,6 @@ impl Packets {
         }
     }
 
-    /// Reads the next packet.
     pub(super) async fn recv<T>(&self, read: impl Fn(&[u8]) -> T) -> io::Result<T> {
         self.ours.async_io(Interest::READABLE, |socket| self.read(socket, &read)).await
     }

@@ -30,7 +30,6 @@ impl Writer {
         Writer::default()
     }
 
-    /// An empty writer with memory for so many bytes.
     pub(crate) fn with_capacity(bytes: usize) -> Self {
         Writer { buffer: Vec::with_capacity(bytes), ..Writer::default() }
     }
@@ -75,7 +74,6 @@ impl Writer {
         self.counted(code::TUPLE, count)
     }
 
-    /// A tuple of these texts.
     pub(crate) fn texts(&mut self, texts: &[String]) -> &mut Self {
         texts.iter().fold(self.tuple(texts.len()), |writer, text| writer.str(text))
     }

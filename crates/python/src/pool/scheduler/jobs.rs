@@ -31,12 +31,10 @@ impl Jobs {
         self.waiting.push_back(token);
     }
 
-    /// Removes a job that has ended.
     pub(super) fn remove(&mut self, token: Token) -> Option<Job> {
         self.by_token.remove(&token).map(|assignment| assignment.job)
     }
 
-    /// Removes all that wait.
     pub(super) fn discard_waiting(&mut self) -> Vec<Token> {
         let waiting: Vec<_> = self.waiting.drain(..).collect();
         for token in &waiting {
@@ -49,7 +47,6 @@ impl Jobs {
         self.by_token.get_mut(&token)
     }
 
-    /// The child that has a job.
     pub(super) fn child_of(&self, token: Token) -> Option<ChildId> {
         self.by_token.get(&token)?.child
     }
@@ -60,7 +57,7 @@ impl Jobs {
         Some((token, self.by_token.get_mut(&token)?))
     }
 
-    /// That job has got a child.
+    /// Ends the wait of the first job, which has got a child.
     pub(super) fn remove_first_waiting(&mut self) {
         self.waiting.pop_front();
     }
@@ -87,7 +84,6 @@ impl Jobs {
 }
 
 impl Assignment {
-    /// Sets a timer for an interrupt of this job.
     pub(super) fn interrupt_at(
         &mut self,
         token: Token,

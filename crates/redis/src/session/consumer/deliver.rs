@@ -44,6 +44,7 @@ impl Consumer {
         self.log_invalid_queues(queues, batch.invalid);
         for queue in batch.deleted {
             let _ = self.inbox.send(Event::Cancelled { queue: queue.clone() });
+            // The session no longer blocks on the lists of that queue.
             self.line.remove(|name| name == queue);
             self.queues.remove_deleted(&queue).await?;
         }
@@ -77,7 +78,7 @@ impl Consumer {
         if is_opaque && !queue.no_ack {
             self.leases.replace(tag, &envelope).await?;
         }
-        self.deliver(tag, &queue.name, envelope, false);
+        self.deliver(tag, &queue.name, envelope, /* redelivered */ false);
         Ok(())
     }
 

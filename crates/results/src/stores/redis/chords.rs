@@ -53,7 +53,7 @@ impl Chords {
         }
     }
 
-    /// Like [`claim`](Self::claim), but only a part that was delivered again waits for another claimant.
+    /// Like [`claim`](Self::claim), but only a part that may be counted already (`again`) waits for another claimant.
     pub(super) async fn count_anonymously(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
         let claimant = Uuid::new_v4().simple().to_string();
         if part.again {
@@ -89,6 +89,7 @@ impl Chords {
         std::future::pending().await
     }
 
+    /// The script returns nil if parts are missing or the body was called, and 1 if another worker has the claim.
     async fn count(&self, part: ChordPart<'_>, claimant: &str) -> Result<Claim<ChordHeader>, Error> {
         match self.add(part, claimant).await? {
             Value::Nil => Ok(Claim::Needless),
@@ -154,6 +155,7 @@ impl Chords {
             .await
     }
 
+    /// Extends the claim, and waits while another worker has it. Returns false if the body was called meanwhile.
     pub(super) async fn renew(&self, group: &str, claimant: &str) -> Result<bool, Error> {
         let add_arguments = |call: &mut Cmd, _| {
             call.arg(1).arg(self.keys.group(group, ".c")).arg(claimant).arg(CHORD_CLAIM.as_secs());

@@ -44,7 +44,6 @@ enum State {
 enum Failure {
     /// Connecting failed; another attempt may succeed.
     Connect(RedisError),
-    /// The store was closed.
     Closed,
 }
 
@@ -63,7 +62,6 @@ impl Connection {
         self.target.display_url()
     }
 
-    /// Sends a command, and returns the answer.
     pub(super) async fn run(&self, command: &Cmd) -> Result<redis::Value, Error> {
         self.query(command).await?.map_err(|error| self.unavailable(&error))
     }

@@ -42,7 +42,6 @@ const RETRY: Duration = Duration::from_secs(16);
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
 const SILENT_RETRIES: usize = 2;
 
-/// The outcome of the search.
 pub(super) enum Found {
     Answer(Answer),
     /// Nobody has received the question, as far as the broker tells.
@@ -84,11 +83,13 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<
 /// Asks in the order of the table above. `talk.ask` returns whether the broker has reported a receiver.
 async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Found, Obstacle> {
     let (short, is_busy) = (timeouts.for_answer(), consumer.cluster.is_broker_busy());
+    // A worker that has the question gets `PAGE_TIMEOUT` in all to answer, unless the broker was down (`Outage`).
     let long =
         if timeouts.occasion == Occasion::Outage { short } else { timeouts.stretch(PAGE_TIMEOUT - TIMEOUT) };
     if talk.ask(Key::Lead).await? {
         match talk.answer(short).await? {
             Some(answer) => return Ok(Found::Answer(answer)),
+            // Some brokers report a receiver even for a message to nobody. `has_receiver` then ignores such reports.
             None => talk.test_receipts().await?,
         }
     }
@@ -139,7 +140,7 @@ async fn wait_for_greeter(
         if let Some(answer) = talk.answer(pause).await? {
             return Ok(Some(answer));
         }
-        // If a greeter has not become the leader, all that have waited for it pause again.
+        // If another worker has announced its greeting, but has not become the leader, this one pauses again.
         if !talk.take_greeter() {
             break;
         }
@@ -154,8 +155,8 @@ async fn wait_for_greeter(
 /// Waits for a leader that has received the question, for as long as it sends beats.
 async fn wait_for_leader(talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Option<Answer>, Obstacle> {
     tracing::info!("mingle: waiting for the revoked tasks of a busy leader");
-    talk.set_overdue();
-    // Without any beat, only the broker's lag suggests that the leader is alive.
+    talk.set_overdue(); // from now on, each new leader gets the question at once
+    // The size is 0 before the first beat. Then only the broker's lag suggests that the leader is alive.
     let first = if talk.cluster_size() > 0 { RETRY } else { RETRY.min(LAGS * timeouts.lag) };
     let (mut pauses, mut silent) = (Backoff::new(first, LONGEST_RETRY), 0);
     loop {

@@ -30,7 +30,7 @@ pub(crate) enum Entry {
         /// lost, so the judge drops other workers' records of them.
         redelivered: Vec<String>,
     },
-    /// The judge sends it to itself. When it returns, the judge has read all that was written before.
+    /// A random id that the judge sends to itself. When it returns, the judge has read all that was written before.
     Tick(String),
     /// The judge's answer to the record with this serial number, which has asked whether its task may start.
     Answer {
@@ -129,7 +129,7 @@ pub(crate) struct Case {
 pub(crate) struct Late {
     /// The *call*: a hash of the task's id, retries, handovers and body, which is the same for each redelivery.
     pub call: String,
-    /// The hash of its whole message, if its id is random.
+    /// The hash of its whole message, if its id is random. A `Finished` record counts only for the same message.
     pub message: Option<String>,
     /// How many workers have died with it before.
     pub deaths: u32,
@@ -142,7 +142,7 @@ pub(crate) struct Late {
 
 /// Shows that a worker lives, and closes its records up to `newest` that it does not list.
 ///
-/// A worker's last heartbeat also shows that the broker has not restarted since. A restart of RabbitMQ erases the
+/// A worker's latest heartbeat also shows that the broker has not restarted since. A restart of RabbitMQ erases the
 /// heartbeat itself, and a restart of Redis erases the token that `mark` names.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
@@ -161,7 +161,7 @@ pub(crate) struct Heartbeat {
 }
 
 impl Entry {
-    /// Whether it has to survive a restart of the broker. Of the heartbeats, only a worker's last one does.
+    /// Whether it has to survive a restart of the broker. A heartbeat has to only at the end of a shutdown.
     pub(super) fn is_persistent(&self) -> bool {
         match self {
             Entry::Heartbeat(heartbeat) => heartbeat.is_draining && heartbeat.open.is_empty(),

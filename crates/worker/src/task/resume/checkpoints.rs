@@ -3,6 +3,8 @@
 //!
 //! It stores after each step and loop, and every [`INTERVAL`] within a loop. It stops only before a step or an item. It is
 //! handed over only if it has advanced, no other step runs, and the store has all checkpoints.
+//!
+//! A *final* record is that of a call that has ended. `message.rs` decides whether a message continues a record.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -136,7 +138,7 @@ impl Checkpoints {
             }
         };
         let is_inherited = self.adopt(found, has_ended, source) && *source != headers.id;
-        if self.save(false).await && is_inherited {
+        if self.save(/* is_final */ false).await && is_inherited {
             self.tolerate("remove", self.store.lock().await.remove(source)).await;
         }
         None
@@ -162,6 +164,7 @@ impl Checkpoints {
         // What has destroyed the checkpoints during one handover would do so again, and the task would never end.
         lock(&self.state).is_untimed = is_lost;
         let text = format!("has {reason}, so it starts from the beginning");
+        // An original is no retry, handover or resent failure. Any other message should have found its record.
         if !message.is_original() {
             self.warnings.add(text);
         } else if message.is_redelivered() {
@@ -177,8 +180,11 @@ impl Checkpoints {
 
     pub(crate) async fn start_over(&self) -> Result<(), CheckpointError> {
         self.unless_stopped()?;
-        self.change(false, |record| *record = Record::new(&self.call, None, record.sender.take()));
-        if !self.save(false).await && !lock(&self.state).is_closed {
+        self.change(
+            /* is_progress */ false,
+            |record| *record = Record::new(&self.call, None, record.sender.take()),
+        );
+        if !self.save(/* is_final */ false).await && !lock(&self.state).is_closed {
             return Err(CheckpointError(
                 "cannot discard the checkpoints while the result store fails".to_owned(),
             ));
@@ -192,13 +198,13 @@ impl Checkpoints {
         !state.has_outcome && matches!(state.stop, Some(Stop::Handover | Stop::Superseded))
     }
 
-    /// The task has ended without an error.
+    /// The task has ended without an error. Warns if this run has not reached the step where the last one stopped.
     pub(crate) fn on_return(&self) {
         lock(&self.state).record.scope.on_end(&self.warnings);
     }
 
-    /// The task has rejected its message without `requeue`. That ends the call, unless the broker may return the
-    /// message.
+    /// The task has rejected its message without `requeue`. That ends the call, and makes the record final, only if
+    /// the broker never returns such a message (`has_exact_deliveries`).
     pub(crate) async fn on_reject(&self) {
         self.save(self.message.has_exact_deliveries).await;
     }
@@ -216,9 +222,9 @@ impl Checkpoints {
             state.stop.replace(Stop::Superseded)
         };
         if stop == Some(Stop::Handover) {
-            self.change(false, |record| record.handovers = record.handovers.saturating_add(1));
+            self.change(false, |record| record.handovers = record.handovers.saturating_add(1)); // no progress
         }
-        self.save(false).await;
+        self.save(/* is_final */ false).await;
         stop
     }
 
@@ -263,11 +269,11 @@ impl Checkpoints {
         let (store, id) = (self.store.lock().await, &self.message.headers.id);
         let remove = async {
             match store.read(id).await? {
-                (Some(found), false) if found.call == self.call => {
+                (Some(found), /* is_final */ false) if found.call == self.call => {
                     match self.tolerate("remove", store.remove(id)).await {
                         Some(()) => Ok(()),
                         // A final record at least expires.
-                        None => store.write(id, found, true).await,
+                        None => store.write(id, found, /* is_final */ true).await,
                     }
                 }
                 _ => Ok(()),
@@ -305,7 +311,7 @@ impl Checkpoints {
             let ran = if state.is_untimed { Duration::ZERO } else { now };
             (now >= state.store_at, state.is_failing, state.has_advanced, ran)
         };
-        let is_saved = (is_due || (is_end && !was_failing)) && self.save(false).await;
+        let is_saved = (is_due || (is_end && !was_failing)) && self.save(/* is_final */ false).await;
         let has_progress = lock(&self.state).has_progress;
         let stop = match (self.ask)(ran, has_progress).filter(|_| !is_end) {
             // A handover without progress could repeat forever, and one without a stored record would lose work.
@@ -338,7 +344,7 @@ impl Checkpoints {
         while self.runs_step() && self.began.elapsed() < until {
             sleep(Duration::from_millis(20)).await;
         }
-        !self.runs_step() && self.save(false).await && !self.runs_step()
+        !self.runs_step() && self.save(/* is_final */ false).await && !self.runs_step()
     }
 
     pub(super) fn runs_step(&self) -> bool {

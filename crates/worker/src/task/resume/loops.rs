@@ -1,6 +1,6 @@
 //! The two kinds of loops of a resumable task, and the item through which they nest. A loop fetches from its *source*,
 //! a function of the app. It stores a *cursor*, where a later run continues: the last finished key, or the next page's
-//! token.
+//! token. A `Level` is where the loop is nested: in the task itself, or in an item of an outer loop.
 
 use std::{fmt, vec};
 
@@ -57,7 +57,7 @@ impl<'a, T, S, F> Each<'a, T, S, F> {
             (self.page, self.keys) = (page.into_iter(), keys.into_iter());
         }
         match self.keys.next() {
-            Some(key) => self.position.enter(level, key.clone(), key),
+            Some(key) => self.position.enter(level, /* item */ key.clone(), /* cursor */ key),
             None => self.position.finish(level).await?,
         }
         Ok(Ok(self.page.next()))
@@ -114,7 +114,7 @@ pub struct Pages<'a, S, F> {
 
 impl<'a, S, F> Pages<'a, S, F> {
     pub(crate) fn new(level: Result<Level<'a>, CheckpointError>, name: &str, source: S, token: F) -> Self {
-        Pages { position: Position::new(level, name, Some("token")), source, token }
+        Pages { position: Position::new(level, name, /* kind of cursor */ Some("token")), source, token }
     }
 
     /// Counts the last page as finished, and returns the next one. The inner error is that of the source.
