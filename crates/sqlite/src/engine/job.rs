@@ -13,24 +13,14 @@ use crate::transaction_error::TransactionError;
 pub(super) enum Command {
     /// Runs in the next transaction.
     Job(Box<dyn Job>),
-    Open {
-        id: u64,
-        session: Box<Session>,
-    },
+    /// Adds a session.
+    Open { id: u64, session: Box<Session> },
     /// Changes, for each queue, how many deliveries do not count towards the prefetch limit.
-    Exempt {
-        id: u64,
-        changes: Vec<(Arc<str>, isize)>,
-    },
+    Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
     /// Lets other messages overtake a long run of messages with a distant ETA.
-    PassCountdowns {
-        id: u64,
-    },
+    PassCountdowns { id: u64 },
     /// Pauses or resumes the fetching, so that other consumers get the messages that the session requeues.
-    StandBack {
-        id: u64,
-        is_on: bool,
-    },
+    StandBack { id: u64, is_on: bool },
     /// Closes the connection.
     Stop,
 }
