@@ -180,10 +180,7 @@ impl Checkpoints {
 
     pub(crate) async fn start_over(&self) -> Result<(), CheckpointError> {
         self.unless_stopped()?;
-        self.change(
-            /* is_progress */ false,
-            |record| *record = Record::new(&self.call, None, record.sender.take()),
-        );
+        self.change(false, |record| *record = Record::new(&self.call, None, record.sender.take())); // no progress
         if !self.save(/* is_final */ false).await && !lock(&self.state).is_closed {
             return Err(CheckpointError(
                 "cannot discard the checkpoints while the result store fails".to_owned(),
