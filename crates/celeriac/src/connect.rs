@@ -104,7 +104,8 @@ fn unchecked(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     }
 }
 
-/// Creates a transport that fails over from one URL to the next.
+/// Creates a transport that fails over from one URL to the next. Redis URLs share an `AddressList`, so that a new
+/// connection cleans up after one that was lost at any of the addresses.
 fn open_list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigError> {
     #[cfg(feature = "redis")]
     let redis = celeriac_redis::AddressList::default();
@@ -173,6 +174,7 @@ pub fn result_store(
     publisher: &Arc<PublisherConnection>,
 ) -> Result<Arc<dyn ResultStore>, ConfigError> {
     let mut settings = config.result_settings()?;
+    // A result of a type that a Python app has registered with kombu is read as its dict, instead of being refused.
     settings.accept = settings.accept.with_foreign(Foreign::Dict);
     Ok(celeriac_results::open(&config.result_backend, settings, Some(publisher.clone()))?)
 }

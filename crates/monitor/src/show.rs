@@ -227,6 +227,7 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
         waiting.note =
             Some(note + "Scheduled tasks and events are in a monitor's history: name it with --db.");
     }
+    // The last hour is 60 periods of 1 minute. The first began 59 minutes ago, and is given in minutes since 1970.
     let depths = db.map(|db| backlog::depths(db, name, now() as i64 / 60 - 59, 1, 60)).transpose()?;
     Ok(QueueAnswer { waiting, depths })
 }

@@ -66,7 +66,7 @@ class Requests:
         if kind == "fork":
             self.fork(arguments[0], fds)
         elif kind in NOTIFICATIONS:
-            with self.phases.guarded():
+            with self.phases.guarded():  # handles what the app raises, as Celery's worker does
                 getattr(self, "on_" + kind)(*arguments)
         else:
             self.answer(kind, *arguments, *fds)
@@ -79,7 +79,7 @@ class Requests:
                 answer = True, getattr(self, "on_" + kind)(*arguments)
             except Exception as error:
                 answer = False, repr(error)
-            state.send_stamps()
+            state.send_stamps()  # passes on what the app has added to Celery's `revoked_stamps`
         self.link.send(("answer", seq, *answer))
 
     def fork(self, index: int, fds: list[int]) -> None:
@@ -177,6 +177,7 @@ class Requests:
         return verdict.has_succeeded(self.worker.app.tasks[name].backend, task_id)
 
     def on_mark(self, ids: list[str], is_late: bool) -> list[str]:
+        """Stores these tasks as revoked, and returns the ids left. `is_late` ids have waited out an outage."""
         return self.revokes.store(list(ids), is_late)
 
     def on_ended(self, name: str, task_id: str) -> bool:
@@ -203,6 +204,7 @@ class Requests:
         self.serve(serializer.Serializer, fd)
 
     def on_writer(self, fd: int) -> None:
+        """Starts the *writer*, which repeats the results and messages that a server refused at the end of a task."""
         if writer.is_thread(self.worker):
             Thread(target=writer.Writer(self.worker, fd, os.getpid()).serve, name="Writer", daemon=True).start()
         else:
@@ -220,12 +222,14 @@ class Requests:
     def on_connect(self) -> None:
         """Checks that the app's libraries reach the broker, as Celery's worker does before it takes a task."""
         conf = self.worker.app.conf
+        # Without `celeriac_hold_results`, a separate `broker_write_url` is not checked.
         is_needed = policy.of(self.worker.app).holds_results or conf.broker_write_url == conf.broker_read_url
         # "Too many connections" is no fault here: the server is reachable, and Celery's worker would start too.
         if is_needed and (error := broker_fault(self.worker.app)) and not is_overloaded(error):
             raise error
 
     def on_revoked(self, path: str, ids: list[str]) -> None:
+        """Replaces the revoked ids in the file of `--statedb`."""
         statedb.keep(path, ids)
 
     def on_log(self, level: int, logger: str, text: str, data: dict[str, Any], created: float) -> None:

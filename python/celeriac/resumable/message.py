@@ -57,7 +57,7 @@ class Message:
         return {**new_record(self.call, key), "sender": self.sender}
 
     def continues(self, record: Record, has_ended: bool) -> bool:
-        """Whether a record with the same id and arguments is from an earlier run of this call."""
+        """Whether a record with this id and arguments is from this call. `has_ended`: the record's call is over."""
         if self.request.is_eager:  # `run_interrupted` has a store for each call
             return True
         if self.handovers:  # the run before it has replaced any older record

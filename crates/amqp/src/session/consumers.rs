@@ -30,20 +30,17 @@ const UNLIMITED: usize = usize::MAX / 8;
 /// The number of consumers that are kept although tasks that wait for their ETA take all their slots.
 const MAX_FULL_CONSUMERS: usize = 16;
 
-/// The consumers of one queue.
 pub(super) struct Consumers {
     subscription: Subscription,
-    /// Whether the queue has a single active consumer.
     is_single_active: bool,
-    /// Whether the queue should be consumed. It is true from the subscription until the broker ends a
-    /// consumer.
+    /// Whether the queue should be consumed. It is true from the subscription until the broker ends a consumer.
     pub is_wanted: bool,
     /// Whether the worker replaces this queue's consumer itself (`renew`), so that `next_step` starts none.
     pub is_renewed: bool,
     /// Keeps the queue's deliveries in order while several consumers receive them.
     sorter: Arc<DeliverySorter>,
     running: Vec<Consumer>,
-    /// The consumers that the broker has ended, each with the last tag of the channel at that time.
+    /// The consumers that the broker has ended, each with the last delivery tag of the channel at that time.
     ended: Vec<(Consumer, u64)>,
     /// All deliveries up to this tag are settled.
     settled: u64,
@@ -68,7 +65,6 @@ pub(super) struct Consumer {
 pub(super) enum Step {
     /// Start a consumer with this limit.
     Start(u16),
-    /// Cancel the consumer with this tag.
     Cancel(String),
 }
 
@@ -108,8 +104,7 @@ impl Consumers {
         if self.is_renewed {
             return self.cancel_settled();
         }
-        // An exclusive queue allows one consumer, and two consumers of a stream would both receive all
-        // messages.
+        // An exclusive queue allows one consumer, and two consumers of a stream would both receive all messages.
         if self.is_single_active || self.subscription.exclusive || self.subscription.offset.is_some() {
             return match self.running.first() {
                 None => Some(Step::Start(wanted)),
@@ -214,8 +209,7 @@ impl Consumers {
         !self.ended.is_empty()
     }
 
-    /// Call this when all deliveries up to a tag are settled. Returns true if a consumer can be cancelled
-    /// now.
+    /// Call this when all deliveries up to a tag are settled. Returns true if a consumer can be cancelled now.
     pub(super) fn settled(&mut self, through: u64) -> bool {
         self.settled = self.settled.max(through);
         self.is_wanted && self.ended.iter().any(|(_, last)| *last <= self.settled)

@@ -18,7 +18,6 @@ const ART: [&str; 12] = [
     r"     '  '  '    ",
 ];
 
-/// The content of the banner.
 #[derive(Clone)]
 pub(super) struct Banner<'a> {
     pub hostname: &'a str,

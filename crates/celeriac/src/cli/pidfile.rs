@@ -51,7 +51,6 @@ impl Drop for Pidfile {
     }
 }
 
-/// Reads the process id from the file.
 fn holder(path: &Path) -> Option<i32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }

@@ -22,7 +22,6 @@ pub struct Summary {
     lines: u64,
     unreadable: u64,
     pub redelivered: u64,
-    /// The number of tasks that were sent.
     pub sent: u64,
     /// The first unreadable files, with their errors.
     listed: Vec<(String, String)>,
@@ -37,7 +36,6 @@ impl Summary {
         Summary { root: root.to_owned(), ..Summary::default() }
     }
 
-    /// Adds the result of one file.
     pub fn add(&mut self, path: &Path, outcome: Result<Digest, String>) {
         let shown =
             || path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy().escape_debug().to_string();

@@ -12,8 +12,7 @@ use super::message::{Beat, Compare, Key, Message, Revokes};
 use super::revocations::{self, Reconciliation};
 use super::roster::Roster;
 
-/// A follower compares after this many beats with another digest: recent revocations may still be on their
-/// way.
+/// A follower compares after this many beats with another digest: recent revocations may still be on their way.
 const DIFFERING_BEATS: u32 = 2;
 /// How often that number of beats can double while comparing does not help, as when hosts keep revocations for
 /// different times.
@@ -23,7 +22,6 @@ const MAX_DELAY: f64 = 2.0;
 /// Seconds for which a computed digest is used again. It is expensive, and many workers may ask for a beat.
 const DIGEST_VALIDITY: f64 = 1.0;
 
-/// The comparison of this worker's revocations with the leader's.
 #[derive(Debug, Default)]
 pub(super) struct RevocationSync {
     /// How many beats in a row had another digest than ours.
@@ -77,7 +75,7 @@ impl RevocationSync {
         self.due = None;
         let clock = cx.local.clock.forward();
         let (comparison, question) =
-            Reconciliation::begin(cx.local.id(), false, cx.revoked, clock, cx.now.wall);
+            Reconciliation::begin(cx.local.id(), /* starts */ false, cx.revoked, clock, cx.now.wall);
         self.running = Some(comparison);
         cx.send(leader, question);
     }
@@ -136,7 +134,8 @@ impl RevocationSync {
     }
 }
 
-/// Answers another worker's comparison.
+/// Answers another worker's comparison, which has a hash for each *bucket* of ids, with the ids of those that differ.
+/// The answer also says if the cluster has *classic* members, such as Python's, which need Celery's `hello` instead.
 pub(super) fn answer(compare: &Compare, roster: &Roster, cx: &mut Context<'_>) {
     cx.local.clock.adjust(compare.clock);
     if compare.node == cx.local.id() || compare.buckets.len() != BUCKETS {

@@ -14,7 +14,6 @@ use crate::app::Client;
 use crate::history::{Task, tasks, unfinished};
 use crate::text::{arguments, cut, seconds};
 
-/// How many tasks are listed.
 pub(crate) const LISTED: usize = 20;
 /// In a deeper queue, the events are not searched for its oldest task.
 const MAX_PENDING: u64 = 200_000;

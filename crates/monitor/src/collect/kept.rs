@@ -75,6 +75,8 @@ impl Follower {
         if stored == 0 && marked == 0 {
             return Ok(());
         }
+        // The first scan has no limit. A later one gets no budget unless new failures, unequal counts or the last
+        // scan's age suggest a change (`budget.rs`).
         let budget = match &self.last_scan {
             None => Some(u64::MAX),
             Some(last) => {

@@ -85,6 +85,7 @@ impl Holding {
             };
         }
         let held = worker.held.as_ref();
+        // Only a worker with heartbeats has an interval. The answer of any other counts if it is recent enough.
         let (spoke, is_answered) = match worker.interval() {
             // A worker with heartbeats is asked only while it runs a task, so an empty answer is outdated.
             Some(_) => {
@@ -92,6 +93,7 @@ impl Holding {
             }
             None => (held.map(|held| held.at), held.is_some_and(|held| held.at > answered_since)),
         };
+        // A worker must be asked unless its heartbeats list its tasks, or show that it holds only the active ones.
         let are_vague = worker.must_be_asked() && !is_answered;
         Holding { are_present: true, are_vague, spoke, ..Holding::default() }
     }

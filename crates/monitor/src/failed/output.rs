@@ -52,8 +52,8 @@ pub(super) fn details(
         let text =
             value.as_str().map_or_else(|| serde_json::to_string(value).unwrap_or_default(), str::to_owned);
         match name {
-            "traceback" => writeln!(out, "\n{}", printable(text.trim_end(), true))?,
-            _ => writeln!(out, "{name:13}{}", printable(&text, false))?,
+            "traceback" => writeln!(out, "\n{}", printable(text.trim_end(), /* has_lines */ true))?,
+            _ => writeln!(out, "{name:13}{}", printable(&text, /* has_lines */ false))?,
         }
     }
     Ok(())

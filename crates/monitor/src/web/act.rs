@@ -125,7 +125,7 @@ struct Confirmation {
     can_terminate: bool,
 }
 
-/// Shows the question that is stored under a token.
+/// Shows the question that is stored under a token. The page is `still`: the browser does not reload it.
 pub(super) async fn ask(State(site): State<Arc<Site>>, Path(token): Path<String>, frame: Frame) -> Page {
     let Some(question) = site.questions.get(&token) else { return expired(frame) };
     let can_terminate = matches!(question.action, Action::Revoke { .. });
@@ -174,13 +174,15 @@ async fn about_tasks(
     };
     let mut fitting = vec![Term::State(states), Term::Retried(false)];
     fitting.extend(is_dismissal.then_some(Term::Dismissed(false)));
-    // The scope leaves out the tasks of other apps. A dismissal needs none, because it changes only this history.
+    // If the monitor knows its app (`deployment`), the scope leaves out the tasks of other apps. A dismissal needs no
+    // scope, because it changes only this history.
     let scope = monitor.client.deployment.as_ref().filter(|_| !is_dismissal).map(|_| Scope::of(monitor));
     // Finds the row numbers (`seqs`) of the tasks, and counts those with a kept message and those of other apps.
     let find = move |db: &rusqlite::Connection| {
         let (mut seqs, mut is_partial) = (Vec::new(), false);
         for mut filter in filters {
             filter.0.extend(fitting.clone());
+            // The search starts at the newest row (before `i64::MAX`), and is partial if it takes over 20 s.
             let found = tasks::find(db, &filter, i64::MAX, MAX_TASKS + 1, Duration::from_secs(20))?;
             is_partial |= found.is_partial || found.seqs.len() > MAX_TASKS;
             seqs.extend(found.seqs.into_iter().take(MAX_TASKS));

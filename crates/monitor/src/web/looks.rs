@@ -13,8 +13,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long a page waits for a first value.
 const MAX_WAIT: Duration = Duration::from_millis(100);
-/// The least pause between two refreshes (*questions*) of a key. After a slow one, the pause is five times its
-/// duration.
+/// The least pause between two refreshes (*questions*) of a key. A slow one is followed by five times its duration.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a question may take, and how long its answer is kept after the next one was due.
 const LIFETIME: Duration = Duration::from_secs(10);

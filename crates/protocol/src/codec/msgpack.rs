@@ -127,7 +127,6 @@ fn key_text(key: Value) -> Result<Cow<'static, str>, DecodeError> {
     }
 }
 
-/// Writes a value.
 pub(super) fn write(node: Node<'_>) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::with_capacity(64);
     write_node(&mut out, node)?;

@@ -151,7 +151,8 @@ async fn until_tasks_can_send(main: &MainProcess) {
 }
 
 /// Has the main process carry out a phase of the start, which may take any time. If a shutdown has begun meanwhile,
-/// this never returns, so that no later step starts before the worker cancels its start.
+/// this never returns, so that no later step starts before the worker cancels its start. While `set_starting` is on,
+/// health checks do not ping the main process.
 async fn start(main: &MainProcess, consumer: &Consumer, phase: &str, arguments: &Map) {
     main.set_starting(true);
     if let Err(error) = main.steps(phase, arguments).await {

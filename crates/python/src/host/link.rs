@@ -109,7 +109,6 @@ impl Link {
         }
     }
 
-    /// Whether the backlog is too long.
     pub(crate) fn is_full(&self) -> bool {
         *self.is_full.borrow()
     }

@@ -2,6 +2,7 @@
 //! the time go in, [`Action`]s come out, and the driver carries them out.
 //!
 //! A *job* is a request as a child gets it, a *token* is its number, and an *answer* is the child's report of its end.
+//! A *packet* is the jobs that are sent to a child in one message.
 //!
 //! - An idle child gets the job that has waited longest.
 //! - With adaptive delivery, jobs of tasks that were measured short are sent ahead, so that a child always has something
@@ -10,7 +11,7 @@
 //!   run them.
 //! - A pool of one process keeps the order, so its child has one packet at a time. Otherwise it could read the second
 //!   while the first is taken back.
-//! - The pools `threads`, `asyncio`, `gevent` and `eventlet` have one child, which gets every job that may run.
+//! - The *shared* pools `threads`, `asyncio`, `gevent` and `eventlet` have one child, which gets all jobs that may run.
 //!
 //! | file | owns |
 //! |---|---|
@@ -45,17 +46,15 @@ use super::kind::Kind;
 /// The most jobs in one packet. Once a child has taken a packet, only the child can give its jobs back.
 const MAX_PACKET: usize = 16;
 
-/// The state machine.
 pub(super) struct Scheduler {
     kind: Kind,
     jobs: Jobs,
-    /// The children: how many there should be, and what each has to do.
     pub children: Children,
     timers: Timers,
     durations: TaskDurations,
     /// Whether a child may have several jobs. It answers them together, so a kill repeats them all.
     pub sends_ahead: bool,
-    /// Whether the pool enforces these time limits.
+    /// Whether the pool enforces these time limits. `threads` cannot, since a thread cannot be stopped (`ends_tasks`).
     pub has_soft_limits: bool,
     pub has_hard_limits: bool,
 }
@@ -108,7 +107,6 @@ impl Scheduler {
         self.children.get(id).into_iter().flat_map(|child| child.jobs.iter().copied())
     }
 
-    /// The child that has a job.
     pub(super) fn child_of(&self, token: Token) -> Option<ChildId> {
         self.jobs.child_of(token)
     }

@@ -42,7 +42,6 @@ pub(super) struct Batch {
     pub invalid: HashSet<String>,
 }
 
-/// A message that was taken from a list.
 pub(super) enum Taken {
     Message(Bytes),
     /// A message of so many bytes, which is leased and still has to be fetched.
@@ -61,7 +60,7 @@ impl SessionLeases {
     }
 
     /// Ends the `finished` leases, and takes messages of `queues`, each up to its limit. `claims` hold the messages
-    /// that blocking pops have taken; these first return to the fronts of their lists.
+    /// that blocking pops have taken by way of a temporary `handover` list; these first return to their lists' fronts.
     pub(super) async fn settle_and_fetch(
         &self,
         mut finished: &[u64],
@@ -127,7 +126,7 @@ impl SessionLeases {
     /// Puts messages back into their queues, so that the first one is served first.
     pub(super) async fn requeue(&self, tags: &[u64]) -> Result<(), Error> {
         let names = tags.iter().map(|tag| self.name(*tag)).collect();
-        leases::requeue(&self.connection, names, None).await?;
+        leases::requeue(&self.connection, names, /* limit */ None).await?;
         self.connection.taken.remove(self.session, tags.iter().map(taken::one));
         Ok(())
     }

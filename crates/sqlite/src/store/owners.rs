@@ -74,8 +74,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Fails if this connection is no longer registered. Others have then taken it for dead, and its leases
-    /// are theirs.
+    /// Fails if this connection is no longer registered. Others have then taken it for dead, and its leases are theirs.
     pub(crate) fn check_registered(&self) -> Result<(), TransactionError> {
         match self.row("SELECT 1 FROM celeriac_owner WHERE id = ?1", [self.owner], |_| Ok(()))? {
             Some(()) => Ok(()),

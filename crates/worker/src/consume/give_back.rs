@@ -33,14 +33,13 @@ impl Request {
         self.end(outcome, events);
     }
 
-    /// Returns it to the end of its queue with this count of fatal deliveries. With a reason, it does not run
-    /// again.
+    /// Returns the task to the end of its queue with this count of deaths. With a reason, it does not run again.
     pub async fn give_back_counted(&mut self, producer: &Producer, deliveries: u32, reason: Option<&str>) {
         self.give_back(producer, with_deaths(&self.info, deliveries, self.info.runs_alone(), reason)).await;
     }
 
     /// Asks the broker to requeue its message without the flag `redelivered` when the request is dropped, and with a
-    /// header that says that it was already logged as received. Returns false if the broker cannot do that.
+    /// header (`mark`) that says it was already logged as received. Returns false if the broker cannot do that.
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
         let (Some(tag), Some(polling)) = (self.ack.tag(), session.polling()) else { return false };
         let is_fresh = polling.keep_fresh(tag, self.info.mark());
@@ -60,7 +59,7 @@ impl Request {
             Ok(()) => self.ack_for_copy(),
             Err(error) => {
                 tracing::error!("Requeueing {} without its delivery count: {error}", info.label());
-                self.refuse(true);
+                self.refuse(/* requeue */ true);
             }
         }
     }

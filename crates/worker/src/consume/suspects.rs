@@ -44,7 +44,8 @@ pub(super) struct Suspects {
 impl Suspects {
     pub(super) fn new(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Self {
         // A task whose workers died may not be the cause, so by default it is delayed no longer than with Celery. Its
-        // redelivery has taken time too, so it gets only half of the broker's delay.
+        // redelivery has taken time too, so it gets only half of the broker's delay. `celeriac_wait_for_first_run` and
+        // `celeriac_max_deliveries` lift that limit (`always_waits`).
         let max_delay = match log.settings.policy.always_waits() {
             true => Duration::MAX,
             false => consumer.broker.transport.redelivery_delay() / 2,
@@ -85,6 +86,7 @@ impl Suspects {
                 );
                 request.end(Outcome::Superseded, &consumer.events);
             }
+            // The task returns to its queue as a copy, with its count of deaths and an ETA.
             Fate::Postpone(deaths) => {
                 let deaths = deaths.max(request.info.fatal_deliveries());
                 let delay = self.recovery.delay(deaths, random()).min(self.max_delay);
@@ -137,15 +139,15 @@ async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::Unbo
     }
 }
 
-/// Fails a task after its last attempt, and has its message dead-lettered.
+/// Fails a task after its last attempt, as soon as the result store is available, and has its message dead-lettered.
 async fn fail(consumer: Arc<Consumer>, mut request: Box<Request>, deaths: u32) {
     let (info, worker) = (request.info.clone(), consumer.hostname());
     let reason = format!("Worker exited prematurely: {deaths} workers have died with this task.");
     let loss = Loss { origin: &info.origin, worker, reason: &reason };
-    while !fail_lost(&consumer, info.message(), loss, true).await {
+    while !fail_lost(&consumer, info.message(), loss, /* is_whole */ true).await {
         sleep(Duration::from_secs(5)).await;
         if request.is_void() {
-            return;
+            return; // the connection is lost, so the broker delivers the message again
         }
     }
     request.give_back_counted(&consumer.producer, deaths, Some(&reason)).await;

@@ -1,6 +1,6 @@
 //! Lets tasks that this worker does not know wait for one that does (`celeriac_wait_for_unknown`).
 //!
-//! The worker holds such a task for a pause, in which it does not count against the prefetch count. Then it requeues
+//! The worker holds such a task for a pause, *outside* the prefetch count of the dispatch machine. Then it requeues
 //! the message, so that any worker can get it, also one of Celery. It sends no copy, because a copy could run beside
 //! its original, could push another task out of a full queue, and needs the permission to publish.
 
@@ -45,7 +45,7 @@ pub(super) struct UnknownTasks {
     pausing: BTreeMap<(Instant, u64), Unknown>,
     serial: u64,
     bytes: usize,
-    /// When it has last put tasks back.
+    /// When the worker last put tasks back.
     round: Option<Instant>,
     stands_back: bool,
     seen: Seen,
@@ -129,7 +129,7 @@ impl UnknownTasks {
     }
 
     /// Makes a round. A due task fails if its wait is over, pauses again if its queue could drop it, and else is put
-    /// back.
+    /// back. A task whose own claim has lapsed is only dropped, because another worker may have its message.
     fn settle_due(
         &mut self,
         now: Instant,
@@ -170,7 +170,7 @@ impl UnknownTasks {
         }
     }
 
-    /// Returns all of them to their queues.
+    /// Returns all held tasks to their queues.
     pub(super) fn give_back(&mut self, machine: &mut Tasks, session: &dyn Session) {
         self.stand_back(false, session);
         for task in std::mem::take(&mut self.pausing).into_values() {

@@ -1,5 +1,4 @@
-//! Handles the outcome of a task: sends its callbacks, stores its state, counts it in its chord and settles
-//! its message.
+//! Handles a task's outcome: sends its callbacks, stores its state, counts it in its chord and settles its message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +31,7 @@ pub(super) struct Running {
     pub(super) started: Instant,
     /// How many tasks this process had sent at its start. If that is the same at its end, it has sent none.
     pub(super) sends: u32,
-    /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
-    /// then.
+    /// Whether its result could not be stored or counted in its chord. Its message then goes back to the queue.
     pub(super) is_unstored: bool,
 }
 
@@ -150,7 +148,7 @@ impl Running {
         self.info.count(TaskState::Revoked, &tracer.counters);
         self.span.record(|span| span.set_state(&State::Revoked));
         tracing::info!("Task {} terminated by remote control (signal {signal})", self.label());
-        tracer.announce_revoked(&self.info, "terminated", Some(signal), false).await;
+        tracer.announce_revoked(&self.info, "terminated", Some(signal), /* expired */ false).await;
         self.request.end(Outcome::Revoked, &tracer.events);
         self.remove_checkpoints().await;
     }
@@ -208,7 +206,7 @@ impl Running {
     pub(super) async fn replace(&mut self, tracer: &Tracer, steps: Result<Vec<Signature>, SendError>) {
         let (headers, reply_to) = (&*self.info.headers, self.info.properties.reply_to.as_deref());
         let sent = match steps.map(|steps| in_place_of(headers, self.embed.clone(), reply_to, steps)) {
-            Ok(workflow) => tracer.chords.sender(headers).send(workflow, &[]).await,
+            Ok(workflow) => tracer.chords.sender(headers).send(workflow, /* args */ &[]).await,
             Err(error) => Err(error),
         };
         match sent {
@@ -220,7 +218,7 @@ impl Running {
     /// Stores a state, and sets `is_unstored` if that fails and the message can still return to its queue.
     pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> Option<Error> {
         let status = self.status();
-        status.forget_delayed();
+        status.forget_delayed(); // this state replaces an earlier one that still waits for the store
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
         let mut report = Report::new(self.headers(), &reply_to);

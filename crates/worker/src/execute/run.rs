@@ -63,6 +63,7 @@ pub(super) async fn run(
             return;
         }
     }
+    // A task that has waited for its ETA or in a handover may have a revoke that only the result store still knows.
     if repeats::is_revoked(tracer, &request.info).await {
         return tracer.discard(request, Revocation::Id).await;
     }
@@ -135,6 +136,7 @@ async fn run_steps(
         Box::pin(running.store_started(tracer)).await;
     }
     running.started = code.since();
+    // `during` keeps states that the code stores after its end, such as past a time limit, from replacing the outcome.
     let exit = {
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
         running.status().during(running.headers(), run, |exit| matches!(exit, Exit::Returned(_))).await

@@ -96,8 +96,7 @@ impl FailedTask {
             // The priority moves into this header, because on Redis it would change the order of the queue.
             ("priority", properties.priority.take().map(i32::from).into()),
         ]);
-        // RabbitMQ refuses the `user_id` of another user. The kept message is persistent (2), without the call's
-        // expiry.
+        // RabbitMQ refuses another user's `user_id`. The kept message is persistent (2), without the call's expiry.
         (properties.user_id, properties.expiration, properties.delivery_mode) = (None, None, Some(2));
         message.headers.insert(HEADER, failure);
         message
@@ -113,6 +112,7 @@ impl FailedTask {
         message.properties.expiration = None;
         let had_checkpoints = failure.get("checkpoints").and_then(Value::as_bool);
         Some(FailedTask {
+            // Only a resumable task has the header that counts handovers.
             had_checkpoints: had_checkpoints.or(message.headers.get(HANDOVERS).map(|_| true)),
             lacks_outcome: failure.get("lacks_outcome").is_some_and(Value::is_true),
             is_refused: failure.get("refused").is_some_and(Value::is_true),

@@ -69,12 +69,13 @@ impl Asker {
             return None;
         }
         let limit = limit.min(if self.log.settings.policy.waits_for_first_run { TIMEOUT } else { MISSED });
+        // The question is the first write of the record, so the reporter writes it again only after `RENEWAL`.
         let (serial, asked) = (self.log.records().open(info.clone(), Some(RENEWAL)), Instant::now());
         self.log.has_tasks.notify_one();
         let answer = match timeout(limit, self.exchange(serial, info)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => {
-                self.log.notice(&error);
+                self.log.notice(&error); // after a lasting error, `is_denied` pauses all use of the log
                 None
             }
             Err(_) => {

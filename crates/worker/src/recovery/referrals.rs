@@ -77,9 +77,10 @@ async fn look(consumer: &Consumer, log: &RecoveryLog) -> Result<(), Error> {
         if consumer.shutdown.current() != Shutdown::No {
             break;
         }
+        // A task must not fail while another call has its id. One search for such calls covers all remaining cases.
         let search =
             searches.of(consumer, log, &case.task, cases.iter().skip(done).map(|(_, case)| &case.task));
-        if carry_out(consumer, log, case, &search, true).await == Outcome::Closed {
+        if carry_out(consumer, log, case, &search, /* may_postpone */ true).await == Outcome::Closed {
             session.settle(&[Settlement::Ack(*tag)]).await?;
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! Each turn opens records for the tasks that are no longer young. Until the next turn, it writes whenever a task ends or a
 //! heartbeat is due. It sleeps while the worker is idle. It uses the publishing connection, so it goes on while the worker
-//! reconnects or drains.
+//! reconnects or drains. The log is *denied* for a while after a lasting error, such as a missing permission.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub(crate) async fn report_during<T>(
         are_returns_due: false,
         retries: Backoff::new(RETRY, RETRY.max(2 * pulse(log.settings.lost_after))),
     };
-    let lag = Lag::default();
+    let lag = Lag::default(); // shows the judge when this worker cannot write to the log
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
     let mut recording = pin!(record_young(consumer, log, heartbeats));
     let outcome = loop {
@@ -151,8 +151,8 @@ impl Reporter<'_> {
         }
     }
 
-    /// The next end that needs a write, which is costly. The end of a late task that has succeeded needs none before the next
-    /// heartbeat. That of a young task waits one [`STEP`] for further ends, or for a start that closes its record.
+    /// The next end that needs a write, which is costly. A *leftover*, a late task that has succeeded, can wait for the
+    /// next heartbeat. A young task's end waits one [`STEP`] for further ends, or for a start that closes its record.
     async fn next_urgent_end(&mut self) -> Option<Arc<RequestInfo>> {
         let mut young: Option<(Arc<RequestInfo>, Instant)> = None;
         loop {
@@ -180,7 +180,7 @@ impl Reporter<'_> {
         let limit = wall::now() - YOUTH.as_secs_f64();
         for info in self.consumer.requests.at(Stage::Active) {
             let is_long = info.progress.started().is_some_and(|at| at <= limit);
-            // A spared task may have sent its retry already. No verdict may fail it, so it needs no record.
+            // A task is *spared* once it may have sent its retry. No verdict may fail it, so it needs no record.
             if is_long && !info.progress.is_recorded() && !info.progress.is_spared() {
                 self.log.records().open(info, None);
             }
@@ -206,14 +206,15 @@ impl Reporter<'_> {
         if std::mem::replace(&mut self.reconnects, log.broker.reconnects()) != self.reconnects {
             // The broker may have restarted and lost entries, so everything is written again.
             log.records().doubt();
-            self.heartbeats.forget_mark();
+            self.heartbeats.forget_mark(); // the token by which the judge notices a broker's restart
             self.are_returns_due = !self.returns.is_empty();
         }
+        // A worker that has written before must try again, because the judge would take its silence for a death.
         if log.is_denied() && log.has_written() {
             return false;
         }
         let due = log.records().update();
-        self.heartbeats.write_blanks().await;
+        self.heartbeats.write_blanks().await; // closes single records by replacing them with empty ones
         // The heartbeat comes before the records, because the judge takes a record without one for a restart of the
         // broker.
         if !self.heartbeats.write_if_due().await {

@@ -20,8 +20,7 @@ use crate::task::Rate;
 
 /// How many workers may listen to the heartbeats of all.
 const WATCHERS: RangeInclusive<usize> = 1..=MAX_WATCHERS;
-/// The interval of the leader's messages.
-const BEATS: RangeInclusive<Duration> = Duration::from_millis(500)..=Duration::from_secs(60);
+const BEAT_INTERVALS: RangeInclusive<Duration> = Duration::from_millis(500)..=Duration::from_secs(60);
 
 impl Config {
     /// The settings of a worker that is named `celery@host`.
@@ -55,7 +54,7 @@ impl Config {
     pub fn gossip(&self) -> Result<(usize, Duration), ConfigError> {
         Ok((
             within("celeriac_gossip_watchers", self.celeriac_gossip_watchers, WATCHERS)?,
-            within("celeriac_gossip_beat", self.celeriac_gossip_beat, BEATS)?,
+            within("celeriac_gossip_beat", self.celeriac_gossip_beat, BEAT_INTERVALS)?,
         ))
     }
 
@@ -207,6 +206,7 @@ fn never_both(setting: &'static str, durable: bool, exclusive: bool) -> Result<(
     Ok(())
 }
 
+/// Fails for a serializer or a compression whose Cargo feature this build lacks.
 fn included(setting: &'static str, name: &str) -> Result<(), ConfigError> {
     check_included(name).map_err(|reason| ConfigError::setting(setting, format!("{name}: {reason}")))
 }

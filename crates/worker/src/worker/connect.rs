@@ -87,7 +87,7 @@ impl Step for Connect {
     }
 }
 
-/// Tells a broker with a visibility timeout how long this worker keeps its messages, and when a dead worker's return.
+/// Tells a broker with a visibility timeout how long this worker keeps its messages, and when they return if it dies.
 fn lease_terms(consumer: &Consumer) -> LeaseTerms {
     let policy = consumer.app.policy;
     let lost_after = match &consumer.app.recovery {
@@ -99,8 +99,8 @@ fn lease_terms(consumer: &Consumer) -> LeaseTerms {
     terms.restarts_early = policy.restarts_late_tasks;
     terms.renews = policy.renews_leases;
     terms.keeps_rejected = consumer.keeps_rejected;
-    // With so many messages, Celery's pool would block its worker, which then requeues no overdue ones. Redis's
-    // transport imitates that.
+    // With `blocks_at` messages, Celery's pool would block its worker, which then stops requeueing the messages whose
+    // visibility timeout has passed. Redis's transport imitates that.
     terms.blocks_at = match consumer.pool.executor.blocking() {
         Blocking::Never => None,
         Blocking::WhenFull => Some(consumer.pool.max_concurrency() as u64 + 1),

@@ -124,6 +124,7 @@ def executors() -> dict[Any, Any]:
 
 
 def attach_again(loop: asyncio.AbstractEventLoop) -> None:
+    """Makes `sync_to_async` on this loop use the loop's `QueryThreads`, at first or after `detach`."""
     if loop in _threads:
         executors().setdefault(loop, _threads[loop])
 

@@ -2,6 +2,7 @@
 
 A *term* is one expression of the order, and its *place* is its index there. A row's *key* has its values for the terms.
 They are selected as further columns, `celeriac_key_N`, and removed from each row before the task sees it.
+The abstract methods of `Pager` describe `read`, `compare`, `any_of` and `compile`.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class QuerysetPager(Pager):
         parts += ordered
         if not query.distinct:
             parts = [column for part in parts for column in part.get_group_by_cols()]
-            parts += () if query.group_by is True else query.group_by
+            parts += () if query.group_by is True else query.group_by  # `True` groups by the selected columns
         parts = [column for part in parts for column in unwrap(part)]
         if not set(self.primary_key).issubset(parts):
             return parts
@@ -145,11 +146,12 @@ class QuerysetPager(Pager):
         """Removes the conditions that only choose rows. With GROUP BY, those that affect a group's content stay."""
         if query.group_by is None:
             query.where = WhereNode()
-            query.promote_joins(list(query.alias_map))
+            query.promote_joins(list(query.alias_map))  # outer joins, because an inner one also filters rows
             return
         has_key = {term.expression for term in self.terms}.issuperset(self.primary_key)
         parts = query.where.children if query.where.connector == "AND" else [query.where]
         parts = [part for part in parts if not part.contains_aggregate]
+        # If each group is one row of the model (`has_key`), a condition on only its own table just chooses groups.
         own = {query.base_table}
         query.where = WhereNode([part for part in parts if not has_key or {c.alias for c in columns(part)} != own])
 
@@ -161,7 +163,7 @@ class QuerysetPager(Pager):
         return list(items), list(map(itemgetter(*range(-count, 0)), rows))
 
     def compare(self, expression: Any, operator: str, value: Any) -> Any:
-        if value is None:
+        if value is None:  # the operator is `IS NULL` or `IS NOT NULL`
             return Sql(f"({{}}) {operator}", expression)
         if operator != "IN":
             return Sql(f"({{}}) {operator} %s", expression, parameters=(value,))

@@ -18,7 +18,6 @@ const ROUND_TRIPS: f64 = 5.0;
 /// Seconds for which a leader may not hear itself. It then gives up the leader's queue, so that another can lead.
 const DEAF_TIMEOUT: f64 = 15.0;
 
-/// The progress of a leader.
 #[derive(Debug)]
 pub(crate) struct Tenure {
     stage: Stage,
@@ -89,7 +88,7 @@ impl Tenure {
         self.settles_early = false;
     }
 
-    /// Goes on after a stall.
+    /// Restarts the time towards [`DEAF_TIMEOUT`] after a stall.
     pub(super) fn resume(&mut self) {
         self.deaf_since = None;
     }

@@ -1,5 +1,5 @@
 //! Stores, reads and deletes results and saved groups, in Django's tables or in Celery's (the [`Layout`]). Conditions are
-//! SQL, in which `stored` is the existing row.
+//! SQL, in which `stored` is the existing row. The condition `"true"` accepts every row.
 
 use std::sync::Arc;
 use std::time::Duration;

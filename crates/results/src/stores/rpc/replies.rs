@@ -12,7 +12,7 @@ use celeriac_protocol::{State as TaskState, TaskMeta};
 
 use crate::{Error, can_replace};
 
-/// The maximum number of calls whose replies are expected and not read yet. Above it, the oldest are forgotten.
+/// The maximum number of calls whose replies are expected and not seen yet. Above it, the oldest are forgotten.
 const MAX_EXPECTED: usize = 1_000_000;
 /// The number of replies that are kept after they were seen, because a group fetches its tasks' results repeatedly.
 const MAX_SEEN: usize = 10_000;
@@ -34,8 +34,7 @@ struct Limits {
 #[derive(Default)]
 struct State {
     by_id: HashMap<Arc<str>, Reply>,
-    /// The ids in the order in which they were expected, received and read. They may include ids that were
-    /// removed.
+    /// The ids in the order in which they were expected, received and seen. They may include ids that were removed.
     expected: VecDeque<Arc<str>>,
     received: VecDeque<Arc<str>>,
     seen: VecDeque<Arc<str>>,
@@ -149,7 +148,7 @@ impl State {
         }
     }
 
-    /// Removes replies above the limits: first those that were read, then the oldest.
+    /// Removes replies above the limits: first the seen ones, then the oldest.
     fn trim(&mut self, limits: &Limits) {
         while self.seen.len() > limits.seen || self.bytes > limits.bytes {
             let Some(id) = self.seen.pop_front().or_else(|| self.received.pop_front()) else { return };

@@ -95,8 +95,8 @@ impl Producer {
         self.delays.address(&self.publisher, delayed).await
     }
 
-    /// Declares the configured queues that are bound to this address. That is needed where the broker stores no
-    /// bindings, so that the sender routes the message itself.
+    /// Declares the known queues and the default one (`queue(None)`) if they are bound to this address. Where the
+    /// broker stores no bindings, the sender needs them to route the message itself.
     async fn declare_bindings(&self, address: &Address) -> Result<(), Error> {
         if self.publisher.transport().supports(StandardFeature::StoredBindings) {
             return Ok(());
