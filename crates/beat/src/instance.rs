@@ -40,7 +40,7 @@ const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 const ALONE: Duration = Duration::from_mins(1);
 /// The first and the longest pause before a leader looks at the list of apps again.
 const RELISTING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(120));
-/// The pause between two heartbeats.
+/// The pause between two of the heartbeats that tell monitors of a Python scheduler class.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
 /// Whether the instance should stop.
@@ -172,7 +172,7 @@ impl Instance {
         Ok(())
     }
 
-    /// Follows the table above. Without an election, it performs the duty until it is time to try one again.
+    /// Follows the module's table. Without an election, it performs the duty until it is time to try one again.
     async fn handle_refusal(
         &self,
         error: &Error,

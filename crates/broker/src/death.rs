@@ -10,7 +10,6 @@ pub enum DeathReason {
     Expired,
 }
 
-/// Why and where a message left its queue.
 #[derive(Debug, Clone, Copy)]
 pub struct Death<'a> {
     pub reason: DeathReason,

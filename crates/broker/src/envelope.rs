@@ -13,7 +13,6 @@ use celeriac_protocol::{EncodedBody, Map, Message, Properties, Value};
 /// A message with the data that a broker without headers has to store in it.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Envelope {
-    /// The message.
     pub message: Message,
     /// The exchange that it was published to.
     pub exchange: String,
@@ -25,7 +24,6 @@ pub struct Envelope {
     pub delivery_tag: String,
 }
 
-/// The reason why bytes are not an envelope.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EnvelopeError {
     /// They are not valid JSON, or exceed 1 GiB.

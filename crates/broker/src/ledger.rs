@@ -57,7 +57,6 @@ pub enum Purpose {
 /// A new value for a row, and the message that belongs to it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
-    /// The key of the row.
     pub key: String,
     /// `None` deletes the row.
     pub value: Option<String>,

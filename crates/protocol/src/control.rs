@@ -29,7 +29,6 @@ pub fn reply_queue(oid: &str, namespace: &str) -> String {
 /// A request to some or all workers.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Request {
-    /// The command's name.
     pub method: String,
     /// Its keyword arguments.
     pub arguments: Map,
@@ -45,34 +44,21 @@ pub struct Request {
     pub reply_to: Option<ReplyTo>,
 }
 
-/// The address for replies.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReplyTo {
-    /// The exchange.
     pub exchange: String,
-    /// The routing key.
     pub routing_key: String,
 }
 
 /// A message that is not a valid request. It has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
-    /// Not a dict.
     #[error("a control request must be a dict, not {0}")]
     NoDict(&'static str),
-    /// A required key is absent.
     #[error("the control request has no {0}")]
     Missing(&'static str),
-    /// A key has a value of the wrong type.
     #[error("{field} of the control request must be {wanted}, not {found}")]
-    Type {
-        /// The key.
-        field: &'static str,
-        /// The expected type.
-        wanted: &'static str,
-        /// The actual type.
-        found: &'static str,
-    },
+    Type { field: &'static str, wanted: &'static str, found: &'static str },
 }
 
 impl Request {

@@ -31,7 +31,6 @@ enum Arguments {
 }
 
 impl TaskCall {
-    /// The call of a request.
     pub(crate) fn new(info: &RequestInfo, hostname: &str, accept: &Accept) -> Result<Self, CallError> {
         let bytes = body::of_request(info, accept)?;
         TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
@@ -130,7 +129,6 @@ impl TaskCall {
         Ok(self)
     }
 
-    /// The call as it is sent.
     pub(crate) fn as_call(&self) -> Call<'_> {
         let body = match &self.arguments {
             Arguments::Encoded { bytes, content_type, content_encoding } => {

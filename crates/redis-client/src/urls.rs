@@ -3,7 +3,6 @@
 use celeriac_broker::BrokerUrl;
 use celeriac_broker::url::{UrlError, split};
 
-/// The schemes of Redis.
 pub const SCHEMES: &[&str] = &[
     "redis",
     "rediss",
@@ -99,7 +98,6 @@ impl Urls {
         self.first.parameter(name).filter(|value| !value.is_empty())
     }
 
-    /// An error about these URLs.
     pub fn error(&self, reason: impl ToString) -> UrlError {
         UrlError { url: self.display.clone(), reason: reason.to_string() }
     }

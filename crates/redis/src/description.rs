@@ -78,9 +78,9 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     for (name, value) in Parameters::entries(app.options()) {
         if name == "polling_interval" {
             // A worker ignores a value that it cannot use.
-            let _ = parameters.add_value("", name, value);
+            let _ = parameters.add_value(/* prefix */ "", name, value);
         } else if TAKEN.contains(&name) || (has_sentinels && SENTINEL.contains(&name)) {
-            parameters.add_value("", name, value)?;
+            parameters.add_value(/* prefix */ "", name, value)?;
         } else if name == "sentinel_kwargs" && has_sentinels {
             sentinel_kwargs(value, parameters)?;
         } else if name == "socket_keepalive_options" {
@@ -96,7 +96,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
         "sentinel" => parameters.add("ssl", true),
         _ => {}
     }
-    parameters.add_tls("", app.tls())
+    parameters.add_tls(/* prefix */ "", app.tls())
 }
 
 /// Whether an option asks for what the transport does anyway, and so needs no warning.
@@ -115,7 +115,7 @@ fn keepalive_options(all: &Value, given: &Value, parameters: &mut Parameters) ->
     for (number, value) in Parameters::entries(given) {
         match TcpOptions::parameter(number) {
             _ if !is_on => parameters.report("socket_keepalive_options without socket_keepalive"),
-            Some(name) => parameters.add_value("", name, value)?,
+            Some(name) => parameters.add_value(/* prefix */ "", name, value)?,
             None => parameters.report(&format!("{number} in socket_keepalive_options")),
         }
     }

@@ -53,7 +53,6 @@ impl Error {
         matches!(self, Error::Unavailable { .. })
     }
 
-    /// [`Error::Unavailable`] for the store with this URL.
     pub(crate) fn unavailable(store: impl Into<String>, reason: impl ToString) -> Self {
         Error::Unavailable { store: store.into(), reason: reason.to_string() }
     }

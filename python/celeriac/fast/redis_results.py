@@ -40,6 +40,7 @@ def install(backend: Any, path: FastPath) -> None:
         is_of_tracer = is_result and sys._getframe(2).f_code.co_name == "trace_task"
         deferrer = deferred if is_of_tracer and deferred and deferred.backend is backend else None
         value = None
+        # A deferred result is sent without awaiting the reply, which `pipeline` reads later (`deferred.py`).
         if deferrer and deferrer.rules.allow(request):
             value = redis_values.of_success(backend, task_id, result, request)
             if value and deferrer.send(value, result, request):
@@ -49,7 +50,7 @@ def install(backend: Any, path: FastPath) -> None:
         if not (is_result and store_success(backend, path, task_id, result, request, value)):
             original(backend, task_id, result, request, store_result, state)
         if deferrer:
-            deferrer.trust_connection()
+            deferrer.trust_connection()  # Redis has just answered, so the next results may be deferred
 
     redis_states.install(backend, path)
     original = replace(RedisBackend, mark_as_done)
@@ -68,9 +69,9 @@ def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, reque
     if request.chord and redis_chords.finish_part(backend, path, task_id, value, result, request):
         return True
     if len(value) <= LARGE and redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
-        worker_page.note_stored()
+        worker_page.note_stored()  # for the health checks
     else:
-        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])
+        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])  # see `redis_states.py`
     if request.chord:
         backend.on_chord_part_return(request, SUCCESS, result)
     return True

@@ -10,6 +10,9 @@ that part is killed and runs again while its claim lasts, nobody sends the body.
 `guard_counter`, `guard_django`: a counter reaches its end too early if a worker finishes a part that another has failed
 as lost. With django-celery-results, any part that is delivered twice has that effect, and the body is never called. It
 also deletes its counter before it sends the body, so a kill in between loses the chord.
+
+`end` is the part's `Ending` (`ending.py`). `end.writes` has what a server has not taken yet, and `end.confirm()` adds
+the messages that RabbitMQ does not confirm. `end.is_repeated` says that this call retries such a write.
 """
 
 from __future__ import annotations
@@ -116,7 +119,7 @@ def wait_for_claim(client: Any, key: bytes) -> bool:
         elif time.monotonic() >= shortens_at:
             client.expire(key, SHORTENED_CLAIM)
             shortens_at = math.inf  # or several parts would keep it alive
-        ending.unhurried(time.sleep, PAUSE)
+        ending.unhurried(time.sleep, PAUSE)  # outside of the task's time limits
     return holder is not None
 
 
@@ -139,7 +142,7 @@ def is_lost(backend: Any, task_id: str) -> bool:
         return is_random(task_id) and isinstance(
             backend.get_task_meta(task_id, cache=False).get("result"), WorkerLostError
         )
-    except Exception:  # storing the outcome meets it too
+    except Exception:  # storing the outcome gets the same error, and handles it
         return False
 
 
@@ -231,6 +234,7 @@ def completes(backend: Any, request: Any, state: str, result: Any) -> bool:
     """Counts a part as Celery does. If it seems to be the last one, deletes repeated parts and counts again."""
     # Celery's keys of a chord: its finished parts, the number of parts added later, and its size.
     keys = parts, added, size = [backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s")]
+    # Celery's entry of a finished part. Its score in the sorted set is the part's index.
     own = str_to_bytes(backend.encode([1, request.id, state, backend.encode_result(result, state)]))
     index = index_of(request)
     with backend.client.pipeline() as pipeline:

@@ -56,6 +56,7 @@ def is_random(task_id: Any) -> bool:
 def stored(task: Any, task_id: Any) -> dict[str, Any]:
     """The task's stored state, or `{}`. A task that ignores its result does not ask a store that keeps failing."""
     try:
+        # `DROPS` counts the results in a row that this worker has dropped because the store failed.
         if not can_be_asked(task.backend) or (task.ignore_result and worker_page.fields[worker_page.DROPS]):
             return {}
         meta: dict[str, Any] = task.backend.get_task_meta(task_id, cache=False)
@@ -69,7 +70,7 @@ def task_of(name: str) -> Any:
 
 
 def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:
-    """Raises if a task that has waited, for its ETA or in a handover, is stored as revoked."""
+    """Raises if a task that has waited, for its ETA or in a handover, is stored as revoked, not as expired."""
     # A task that ignores its result does not ask, because in Celery it runs even while the store is away.
     asks = HANDOVERS in request or (is_on and request.get("eta") and not ignores_result(task_of(name), request))
     meta = stored(task_of(name), task_id) if asks and (is_redelivered(request) or is_random(task_id)) else {}
@@ -95,6 +96,7 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
         return {}
     if following:
         next_id = None if following.get("subtask_type") else following.get("options", {}).get("task_id")
+        # A group, chain or chord has a `subtask_type` and gives no id here, so any child counts for it.
         if not meta.get("children") or str(next_id or "") not in repr(meta["children"]):
             return {}
         if needs_arrival and not (next_id and stored(task, next_id).get("status") in ARRIVED):
@@ -124,7 +126,7 @@ def mark(step: Any, app: Any, results: tuple[Any, ...] = ()) -> None:
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:
     """The tracer's outcome for a step that has succeeded before. Otherwise it marks the next step, and gives `None`."""
-    task, chain = task_of(name), embed.get("chain")
+    task, chain = task_of(name), embed.get("chain")  # the remaining steps, with the next one last
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
     needs_arrival = is_redelivered(request) and not sends.are_durable(task.app)
@@ -136,7 +138,7 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
         send = step.apply_async
 
         def send_once(*args: Any, **options: Any) -> Any:
-            mark(step, task.app, *args[:1])
+            mark(step, task.app, *args[:1])  # `args[0]` is a tuple with this task's result
             return None if success(task, task_id, step, needs_arrival) else send(*args, **options)
 
         step.apply_async = send_once

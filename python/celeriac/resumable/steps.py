@@ -1,4 +1,8 @@
-"""`celeriac.step`: calls a function once for all runs of a task, and stores its value under a name."""
+"""`celeriac.step`: calls a function once for all runs of a task, and stores its value under a name.
+
+A `Scope` has the checkpoints of the task, or of one item of a loop: `data["steps"]` has the values of finished steps,
+and `names` the steps and loops that this run has begun. At a checkpoint, the run may save them, and stop by raising.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,10 @@
 At each checkpoint, it asks the worker whether to stop. At a *handover*, the task returns to its queue, and any worker
 continues it. That needs stored progress, no running step and no uncommitted writes. The *record* holds the checkpoints,
 and the `Saver` writes it. A *call* is one send of the task, with all its retries and handovers.
+A *final* record is that of an ended call. A *closed* saver writes no more, since the next run may own the record.
+
+The base class (`run.py`) has `steps` (the open steps, each true while its function runs), `cursors` (the positions of
+loops that `keep_cursors` has yet to put into the record) and `has_advanced` (this run has finished a step or an item).
 """
 
 from __future__ import annotations
@@ -53,7 +57,7 @@ class StoredRun(Run):
 
     def load(self) -> None:
         def stop_if_asked() -> None:
-            if stop := self.worker.ask(monotonic() - self.began, False):
+            if stop := self.worker.ask(monotonic() - self.began, False):  # has_progress
                 raise self.worker.outcome(stop)
 
         self.restore(self.saver.load(while_waiting=stop_if_asked))
@@ -83,7 +87,7 @@ class StoredRun(Run):
             await asyncio.sleep(0.02)
 
     def save_and_ask(self, is_end: bool) -> str | None:
-        """Saves what is due, and returns why the task should stop."""
+        """Saves what is due, and returns why the task should stop. `is_end` means after a step or loop, not before."""
         saver = self.saver
         if monotonic() >= saver.due or (is_end and not saver.is_failing):
             self.save()

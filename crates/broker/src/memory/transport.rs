@@ -21,13 +21,13 @@ pub static DESCRIPTION: Description = Description {
         expiry: true,
         dead_letters: true,
         fanout_queues: true,
-        kept_places: true,
+        kept_places: true, // an acknowledged delivery can still count towards the prefetch limit
         ledgers: true,
         ..Capabilities::NONE
     },
     lacks: &[],
     read_settings: |_, _| Ok(()),
-    check: Check::Unreachable,
+    check: Check::Unreachable, // `celeriac check` warns that no other process reaches this broker
     quirks: Quirks::NONE,
 };
 

@@ -33,7 +33,6 @@ struct Own {
     timeout: Duration,
 }
 
-/// A valid command line.
 pub struct Options {
     pub json: bool,
     pub strict: bool,

@@ -50,7 +50,7 @@ use super::{inherited, surroundings, system};
 /// How long the messenger of a worker that was just killed may keep the port of `--http`.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs until the main process has been told its exit code, or has ended.
+/// Runs until the main process has been told its exit code, or has ended. `words[at]` is `messenger`.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     system::check()?;
     let link = words[at + 1..].split_first().and_then(|(fd, words)| Some((inherited::socket(fd)?, words)));

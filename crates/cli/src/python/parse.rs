@@ -144,7 +144,6 @@ impl Given {
         self.app.get(key).is_some() || self.own.get(key).is_some()
     }
 
-    /// Whether a flag is given.
     pub fn flag(&self, key: &str) -> bool {
         [&self.app, &self.own].iter().any(|map| map.get(key).is_some_and(Value::is_true))
     }

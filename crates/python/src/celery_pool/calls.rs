@@ -1,4 +1,5 @@
 //! Answers the calls by which Celery's request reports the start, the settlement and the end of a task.
+//! That request runs in the main process, in one of Celery's own pools, and names its task by a number, the *token*.
 
 use std::sync::Arc;
 
@@ -52,8 +53,8 @@ impl CeleryPool {
         state.slots.insert(token);
     }
 
-    /// Celery acknowledges a task. For a running task, the acknowledgement is postponed until `finished` if the
-    /// worker's policy says so, or if it is a late task whose failure may have to be kept, or whose writes still wait.
+    /// Celery acknowledges a task. For a running task, the acknowledgement is postponed until `finished` if it is an
+    /// early task in a pool like `solo`, or a late task whose failure may have to be kept or whose writes still wait.
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
         let info = state.requests.info(token);
         let waits = |info: &RequestInfo| {
@@ -90,7 +91,7 @@ impl CeleryPool {
     /// failure for `celeriac failed`, and sends a postponed acknowledgement.
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
-        let (is_acknowledged, is_final) = (state.postponed.remove(&token), !state.requeued.remove(&token));
+        let (is_ack_due, is_final) = (state.postponed.remove(&token), !state.requeued.remove(&token));
         let Some(held) = state.requests.remove(token) else { return };
         if held.request.info.progress.stage() != Stage::Active {
             return; // it has not started, and dropping it returns it to its queue
@@ -112,14 +113,14 @@ impl CeleryPool {
                 None => held,
             };
             let info = held.request.info.clone();
-            // Celery rejects a task whose retry it cannot send. So the run counts as doubtful, and a redelivery runs
-            // again.
+            // Celery rejects a task whose retry it cannot send. `doubt` lets a redelivery of it run again.
             if matches!(counted_as, TaskState::Rejected) {
                 info.progress.doubt();
             }
             info.count(counted_as, &parts.counters);
+            // A requeued task's failure is not final. `keep_failed` is false only if a shutdown has cancelled it.
             let may_acknowledge = !(has_failed && is_final) || parts.keep_failed(&info, &exception, "").await;
-            if is_acknowledged && may_acknowledge {
+            if is_ack_due && may_acknowledge {
                 held.request.end(Outcome::DecidedByCelery(Settlement::AckNow), &parts.events);
             }
             Some(())

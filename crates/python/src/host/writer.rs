@@ -94,7 +94,7 @@ impl Writer {
         self.lock().unclaimed.iter().any(|(task, _)| task == id)
     }
 
-    /// Stores the value that a dead child has sent to Redis, unless that has arrived.
+    /// Stores the result that a child has sent to Redis and died before the reply, unless that result has arrived.
     pub(crate) fn restore(self: &Arc<Self>, task: &TaskHeaders, value: Vec<u8>) {
         let writes = [Write { kind: Kind::Deferred, data: value }].into();
         self.clone().add(Batch { name: task.task.clone(), id: task.id.clone(), writes });
@@ -145,6 +145,7 @@ impl Writer {
     /// Makes the writes in order, and repeats each until it succeeds or can never succeed.
     async fn make(&self, batch: Batch, outbox: &Outbox) -> Result<(), Failure> {
         let (Batch { name, id, writes }, mut outcome) = (batch, Ok(()));
+        // A write of the kind `Failure` stores that the task has failed or is revoked.
         let has_failed = writes.iter().any(|write| write.kind == Kind::Failure);
         let writes = Mutex::new(writes);
         let left = || lock(&writes);
@@ -186,6 +187,7 @@ impl Writer {
             Some(process) => process.ask(request).await.map_err(|error| error.to_string()),
             None => Err("the main process has not started".to_owned()),
         };
+        // Python answers `left` with the remaining writes, none after a success, or `failed` if no attempt can succeed.
         match answer.as_ref().ok().and_then(parts) {
             Some(("left", [Value::String(reason), is_full, rest])) => {
                 let rest = Write::read_all(rest).unwrap_or_default();

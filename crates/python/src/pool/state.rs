@@ -20,14 +20,13 @@ use crate::host::Child;
 /// The state, shared by all parts of the pool. The lock is never held while something is awaited.
 pub(super) struct SharedState(Mutex<State>);
 
-/// Everything that changes while the pool runs.
 pub(super) struct State {
     pub scheduler: Scheduler,
     pub requests: Requests,
     pub processes: Processes,
     /// The worker ends: requests are no longer accepted.
     pub is_closed: bool,
-    /// When the driver wakes up by itself.
+    /// When the pool's event loop, the driver, wakes up by itself.
     pub wakes_at: Option<Instant>,
     /// Requests that wait until the receivers of `task_received` have run.
     pub announced: Announced,
@@ -93,7 +92,7 @@ impl State {
     pub(super) fn poll_started(&mut self) {
         for id in self.processes.ids() {
             for running in self.processes.running(id) {
-                self.started(id, running.token, true);
+                self.started(id, running.token, /* at_once */ true);
             }
         }
     }
@@ -107,7 +106,7 @@ impl State {
         }
     }
 
-    /// Gives back every request that no child has started.
+    /// Drops every request that no child has started, which returns it to its queue.
     pub(super) fn discard_waiting(&mut self) {
         self.take_waiting();
     }
@@ -126,7 +125,7 @@ impl State {
             .collect()
     }
 
-    /// Whether nothing runs any more: all children have exited, or the main process has answered its jobs.
+    /// Whether nothing runs any more: no process is left but the main process, which has answered its jobs.
     pub(super) fn has_ended(&self) -> bool {
         self.processes
             .iter()

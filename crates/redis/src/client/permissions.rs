@@ -37,6 +37,7 @@ impl RedisClient {
         match self.send(Cmd::new().arg("EVAL").arg(PROBE).arg(1).arg(key)).await {
             // If `EVAL` or `EXISTS` itself is denied, nothing speaks against the key.
             Err(error) if is_denied(&error) => Ok(!concerns_a_key(&error)),
+            // An error without a code is no reply of Redis.
             Err(error) if is_lost(&error) && error.code().is_none() => Err(error),
             _ => Ok(true),
         }

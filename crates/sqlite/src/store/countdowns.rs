@@ -90,6 +90,7 @@ impl Transaction<'_> {
         due.into_iter().try_for_each(|id| self.set_mark(id, None))
     }
 
+    /// kombu's table has each message. `celeriac_message` adds data such as a priority, and repeats the mark.
     fn set_mark(&self, id: i64, due: Option<i64>) -> Result<(), TransactionError> {
         self.execute("UPDATE kombu_message SET celeriac_due = ?2 WHERE id = ?1", params![id, due])?;
         self.execute("UPDATE celeriac_message SET celeriac_due = ?2 WHERE id = ?1", params![id, due])?;

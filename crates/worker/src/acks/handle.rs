@@ -22,7 +22,7 @@ use crate::dispatch::{Report, Ticket};
 pub(crate) struct AckHandle {
     kind: Kind,
     pub ticket: Ticket,
-    /// The way to the dispatch machine, while that counts the task.
+    /// The way to the dispatch machine, until a report without a `next` state tells it to stop counting the task.
     reports: Option<Arc<Reports>>,
     /// Closes when the acknowledgement is no longer [`Withheld`], that is, kept back until recovery has recorded the
     /// task.
@@ -130,7 +130,8 @@ impl AckHandle {
         }
     }
 
-    /// Whether the message is this worker's for certain.
+    /// Whether the message is this worker's for certain. After a *lapse*, the broker may have given it to others,
+    /// although no loss of the session is reported yet.
     pub(crate) fn is_claimed(&self) -> bool {
         let has_lapsed =
             matches!(&self.kind, Kind::Session(Tagged { acks, tag, .. }) if acks.has_lapsed(*tag));
@@ -221,10 +222,10 @@ impl AckHandle {
             tagged.put_back();
         }
         // Only the first settlement counts, so for a delivery from the broker this merely reports it.
-        self.refuse(true);
+        self.refuse(/* requeue */ true);
     }
 
-    /// Frees the slot of its task, and its place in the prefetch count of this queue.
+    /// Frees the slot and the place in this queue's prefetch count of a task that has ended, but still has to write.
     pub(crate) fn leave_slot(&mut self, queue: &Arc<str>) {
         self.queue = Some(queue.clone());
         let report = self.ticket.leave_slot();
@@ -262,7 +263,7 @@ impl Drop for Place {
 
 impl Tagged {
     fn put_back(&mut self) {
-        self.settle(|tags, tagged| tags.refuse(tagged.tag, true));
+        self.settle(|tags, tagged| tags.refuse(tagged.tag, /* requeue */ true));
     }
 
     fn settle(&mut self, how: impl FnOnce(&mut DeliveryTags, &Self)) {

@@ -5,6 +5,7 @@
 //!
 //! A redelivered task is skipped only if an acknowledged message had the same [`MessageKey`] (a hash of its content),
 //! that acknowledgement may be lost, and no *twin* was seen: a second message with that key. In any doubt, it runs.
+//! A key is `Acknowledged` if the current connection has acknowledged it, and `Unconfirmed` if a lost one has.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -71,7 +72,7 @@ impl AckHistory {
         self.connection.load(Ordering::Relaxed)
     }
 
-    /// Adds a message that is delivered for the first time.
+    /// Adds a message that is delivered for the first time. If its key is known already, it is a twin.
     pub(crate) fn delivered(&self, key: MessageKey) {
         let mut log = lock(&self.log);
         // The file has to learn of a twin at once. Without a file, the log finds twins at its next lookup.
@@ -92,9 +93,8 @@ impl AckHistory {
     pub(crate) fn redelivered(&self, key: MessageKey) -> bool {
         let known = lock(&self.log).find(key);
         match known {
-            // The lost acknowledgement explains this delivery. Noting the new one keeps it from explaining a further
-            // one.
-            Some(Known::Unconfirmed) => self.add(key, false),
+            // The lost acknowledgement explains only this delivery, so the caller's new one replaces it.
+            Some(Known::Unconfirmed) => self.add(key, /* is_lost */ false),
             // The current connection has acknowledged this key, so this delivery is another message.
             Some(Known::Acknowledged) => self.add_twins(key),
             Some(Known::Delivered | Known::Twins) | None => {}
@@ -111,14 +111,14 @@ impl AckHistory {
     #[cfg(feature = "statedb")]
     pub(crate) fn trim(&self) {
         if self.journal.as_deref().is_some_and(Journal::needs_rewrite) {
-            self.rewrite(true);
+            self.rewrite(/* with_current_connection */ true);
         }
     }
 
     /// Removes the acknowledgements of the current connection from the file, after it was closed without a fault. The
     /// broker has them, so a message with such a key that reaches the next worker is another call. This blocks.
     pub(crate) fn confirm(&self) {
-        self.rewrite(false);
+        self.rewrite(/* with_current_connection */ false);
     }
 
     fn rewrite(&self, with_current_connection: bool) {

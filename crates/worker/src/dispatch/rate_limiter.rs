@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::task::Rate;
 
-/// An item may be released so late without delaying the next one, because timers are coarse.
+/// By how much a release may be late without delaying the next one, because timers are coarse.
 const LATE: Duration = Duration::from_millis(5);
 /// The longest interval, which means forever: larger ones would overflow.
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
@@ -71,7 +71,7 @@ impl<T> RateLimiter<T> {
     }
 
     /// When a further item of a task would be released, if it waited only behind the leading items for which `first` is
-    /// true. Also returns the task's interval.
+    /// true (`machine/throttle.rs`: those from the limit store). Also returns the task's interval.
     pub(super) fn next_free(
         &self,
         name: &str,
@@ -94,7 +94,6 @@ impl<T> RateLimiter<T> {
         self.lanes.values_mut().map(|lane| (lane.interval, &mut lane.waiting))
     }
 
-    /// When the next item is due.
     pub(super) fn next_turn(&self) -> Option<Instant> {
         self.turns.first().map(|(turn, _)| *turn)
     }
@@ -105,6 +104,7 @@ impl<T> RateLimiter<T> {
         let (turn, name) = self.turns.pop_first()?;
         let lane = self.lanes.get_mut(&name)?;
         let item = lane.waiting.pop_front()?;
+        // The release counts as made at its turn, unless it is more than `LATE` behind.
         let last = now.checked_sub(LATE).map_or(turn, |earliest| turn.max(earliest));
         lane.last = Some(last);
         if !lane.waiting.is_empty() {

@@ -5,7 +5,8 @@
 //! as a *stamp*. A task is sent to its queue again in two cases:
 //!
 //! - The broker returns an older stamp than the task's. It has rolled back.
-//! - The connection is lost before the task's stamp is written, and the task may have sent something.
+//! - The connection is lost before the task's stamp is written, and the task `may_be_spoiled`: it has failed, or a
+//!   fault of the broker may have lost its result or a message that it sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,10 +53,12 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> ! {
     loop {
         uncounted.extend(limiter.permits.take_ended());
         let ended = std::mem::take(&mut uncounted);
+        // The number of the consuming connection, which grows with each reconnect.
         let connection = history.connection();
         let first_spoiled = ended.iter().find(|info| info.progress.may_be_spoiled());
         let (mut has_failed, mut pauses) = (false, Backoff::new(CHECK, LONGEST_RETRY));
-        // The stamp that the broker had before this one; `None` if it keeps none.
+        // The stamp that the broker had before this one; `None` if it keeps none. Only lost connections and
+        // timeouts are retried.
         let before = loop {
             match timeout(TIMEOUT, stamp(consumer, &name, count + ended.len() as u64, first_spoiled)).await {
                 Ok(Err(Error::Connect { .. } | Error::Lost(_))) | Err(_) => has_failed = true,
@@ -115,8 +118,8 @@ fn drop_old(kept: &mut VecDeque<Counted>) {
     kept.drain(..old);
 }
 
-/// Writes a stamp, and returns the one before it. `spoiled` is a task whose run may be spoiled. If the broker has no
-/// stamp then, it is asked for the length of that task's queue, only to see whether the connection holds.
+/// Writes a stamp under this worker's `name`, and returns the one before it. If the broker has none, and a task may be
+/// `spoiled`, the broker is asked for the length of that task's queue, only to see whether the connection holds.
 async fn stamp(
     consumer: &Consumer,
     name: &str,

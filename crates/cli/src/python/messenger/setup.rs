@@ -1,4 +1,5 @@
 //! Combines the command line with the app's settings, before the worker starts.
+//! `report.read` describes the broker from which the worker consumes, and `report.write` the one to which it sends.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,9 +21,7 @@ use crate::python::parse::Given;
 
 /// The configuration of a worker, from its parsed command line ([`Given`]) and the app's report.
 pub struct Setup {
-    /// The settings of the worker.
     pub settings: Settings,
-    /// The file for the process id.
     pub pidfile: Option<PathBuf>,
     /// Celery's own statedb. The main process reads it at the start, and the worker writes its revoked tasks
     /// there at the end. The statedb of celeriac is a file beside it.
@@ -31,8 +30,6 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Combines the command line with the report of the app.
-    ///
     /// # Errors
     /// When the app needs something that is not supported, or a setting is invalid.
     pub fn new(given: &Given, report: &Report) -> Result<Self, Stop> {
@@ -50,8 +47,8 @@ impl Setup {
         let gossip_mode = given.text("gossip").or(report.text("celeriac_gossip"));
         let gossip_mode = gossip_mode.and_then(GossipMode::from_name).unwrap_or_default();
         let mut settings = report.settings(gossip_mode).map_err(anyhow::Error::from)?;
-        parts::revokes(&mut settings)?;
-        parts::heartbeat(&settings)?;
+        parts::revokes(&mut settings)?; // reads their number and lifetime from the environment
+        parts::heartbeat(&settings)?; // refuses an interval that is too long
         if let Some((max, min)) = autoscale(report) {
             settings.concurrency = min;
             settings.autoscale = Some(Autoscale { max, min, keepalive: parts::autoscale_keepalive()? });
@@ -71,7 +68,7 @@ impl Setup {
     }
 
     /// Starts the log. This process writes it if it formats the report's sample records exactly as the app's logging does.
-    /// Otherwise it relays each line to the main process.
+    /// Otherwise, or if the report demands it by a level in `log_through_app`, it relays each line to the main process.
     pub fn start_log(&self, report: &Report, main: &Arc<MainProcess>) -> Result<(), Stop> {
         let format = report.text("worker_log_format").map(Format::parse).unwrap_or_default();
         let level = Level::from_number(report.worker.loglevel);

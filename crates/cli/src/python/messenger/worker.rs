@@ -44,7 +44,7 @@ pub async fn run(
     mut health: Health,
     own_signals: OwnSignals,
 ) -> Result<ShutdownProgress, Stop> {
-    let report = Report::read(&{ report }).map_err(anyhow::Error::from)?;
+    let report = Report::read(&{ report }).map_err(anyhow::Error::from)?; // the braces free the raw value
     let setup = Setup::new(given, &report)?;
     let limits = limit_store(&report)?;
     become_user(&report.worker.identity)?;
@@ -74,12 +74,12 @@ pub async fn run(
         producer: producer.clone(),
         registry: report.registry(),
         limits,
-        // This is for tasks in Rust. The pool has its own flag, in `pool_settings`.
+        // Whether the prefetch count follows the durations of Rust tasks. `pool_settings` has the flag for Python's.
         prefetches_by_time: false,
         host,
     });
     let worker = with_pool(worker, &report, main.clone(), events)?.revoked(report.worker.revoked.clone());
-    let worker = purge.into_iter().fold(worker, Worker::step);
+    let worker = purge.into_iter().fold(worker, Worker::step); // a bootstep, if the broker was unreachable
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;
     drop(setup.settings);
@@ -92,7 +92,8 @@ pub async fn run(
     let signals = Signals::attach(&main, handle.clone(), worker.counters());
 
     let mut work = pin!(async {
-        // Unlike `run`, `run_until` requests a shutdown even if the worker fails to start, which ends `quiet_app`.
+        // `quiet_app` waits for a shutdown, and then tells the main process to begin no new work. Unlike `run`,
+        // `run_until` requests a shutdown even if the worker fails to start.
         let running = worker.run_until(std::future::pending::<()>());
         let ended = tokio::join!(running, shutdown::quiet_app(&main, &handle)).0;
         producer.close().await;
@@ -150,7 +151,6 @@ fn announce(given: &Given, report: &Report) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Gives a worker the app's pool.
 fn with_pool(
     worker: Worker,
     report: &Report,

@@ -35,7 +35,6 @@ const DECOY_DELAY: f64 = 0.3;
 /// The most seconds by which new candidates delay the decision.
 const MAX_DELAY: f64 = 10.0;
 
-/// The candidates of an election.
 #[derive(Debug)]
 pub(super) struct Ballot {
     opened: f64,
@@ -98,7 +97,6 @@ impl Ballot {
         }
     }
 
-    /// The clock of a classic candidate that is known.
     pub(super) fn classic_clock(&self, name: &str) -> Option<u64> {
         self.classic.get(name).map(|candidate| candidate.clock)
     }
@@ -135,7 +133,7 @@ impl Ballot {
                 ("id", id.into()),
                 ("topic", self.topic.as_str().into()),
                 ("action", Value::Null),
-                ("cver", Value::Int(1)),
+                ("cver", Value::Int(1)), // the version of Celery's election protocol
             ];
             let fields = fields.into_iter().collect();
             let (hostname, pid) = (view.hostname.clone(), Some(i64::from(view.pid)));
@@ -158,7 +156,7 @@ impl Ballot {
         }));
     }
 
-    /// The first by clock, then by name, of the classic candidates if there are any.
+    /// The candidate with the lowest clock, then name. If there are classic candidates, only they count.
     pub(super) fn winner(&self) -> Option<String> {
         let classic = self.classic.iter().map(|(name, candidate)| (candidate.clock, name));
         let others = self.candidates.iter().map(|(name, clock)| (*clock, name));
@@ -188,7 +186,7 @@ impl Ballot {
             classic,
             decoy_due: self.decoy_due,
             acks: self.acks.take(),
-            ..Ballot::new(false, now)
+            ..Ballot::new(/* is_decided */ false, now)
         };
     }
 
@@ -203,7 +201,6 @@ impl Ballot {
         self.candidates = HashMap::new();
     }
 
-    /// The number of candidates that are kept.
     pub(super) fn len(&self) -> usize {
         self.candidates.len() + self.classic.len()
     }

@@ -10,13 +10,16 @@
 //! | idle | the beat is overdue: the follower sends a `probe` to itself | testing |
 //! | testing | the probe comes back, so that no beat is waiting in this worker's queue | waiting |
 //! | waiting | its random delay is over: it sends another probe to itself | testing |
-//! | testing | that one takes at most twice as long as the first: it listens to all heartbeats, and sends a `probe` to all | calling |
+//! | testing | that one takes at most twice as long as the first | due |
+//! | due | at once: it listens to all heartbeats, and sends a `probe` to all (`Key::Change`) | calling |
+//! | idle, waiting, due | this worker could not lead, or has heard all members | skipped |
 //! | idle, testing, waiting | another follower calls first | passed |
 //!
 //! Each caller costs the broker as much as a watcher. The probes of a large cluster slow the broker down, but the
 //! earliest still come back quickly. Without a second probe, their senders would all call together.
 //!
-//! The others answer a call with the message `ask`. The caller is the first after the watchers to replace the leader.
+//! The others answer a call with the message `ask`. The caller is the first after the watchers to replace the leader:
+//! followers look for the leader in *turns* (`search.rs`). `lag` measures the broker's delay, which extends the waits.
 
 use super::Follower;
 use super::call_state::Step;
@@ -81,7 +84,7 @@ impl Follower {
                 call.window = window;
             }
             self.lag.on_probe_returned(now);
-            self.forget_turn();
+            self.forget_turn(); // the leader's silence is judged again, with the new lag
         } else if call.answers < MAX_ANSWERS && members.roster.hostname(node).is_some() {
             call.answers += 1;
             // If two followers call at once, the one with the lower node id replaces the leader first.
@@ -100,7 +103,7 @@ impl Follower {
                 self.last_beat + self.interval * OVERDUE + self.lag.extension()
             }
             Step::Waiting(until) => until,
-            Step::Due => self.last_beat,
+            Step::Due => self.last_beat, // a past time, so at once
             _ => f64::MAX,
         }
     }

@@ -17,10 +17,9 @@ use crate::broker::connection::Mailbox;
 use crate::cluster::exchange::{is_refused, publish};
 use crate::shared::{ClusterMailbox, Consumer, Membership, random_node};
 
-/// How long the broker may take to accept the first message.
+/// How long the broker may take to accept the first message. After that, the exchange counts as usable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The open mailbox on the cluster exchange.
 pub(super) struct Open {
     pub(super) subscriptions: Subscriptions,
     pub(super) received: mpsc::Receiver<Received>,
@@ -62,7 +61,8 @@ async fn read_own_message(consumer: &Consumer) -> Result<Message, String> {
     exchange.decode(&exchange.encode(&Message::Probe { node: consumer.cluster.node }).await?).await
 }
 
-/// Opens a mailbox, and checks whether the broker accepts messages on the cluster exchange.
+/// Opens a mailbox, and tests the cluster exchange by a message to a random id, which no worker receives.
+/// The text of a [`Refusal`] completes the log line "the exchange cannot be …".
 async fn probe(consumer: &Consumer) -> Result<Result<Mailbox, Refusal>, Error> {
     let mailbox = match consumer.cluster.open_mailbox(consumer.control_broker()).await {
         Err(error) if is_refused(&error) => return Ok(Err(Refusal::new("declared", error))),
@@ -71,7 +71,7 @@ async fn probe(consumer: &Consumer) -> Result<Result<Mailbox, Refusal>, Error> {
     let nobody = random_node();
     let question = Message::Probe { node: nobody };
     // A blocked broker must not delay the start.
-    let publishing = publish(consumer, Key::Node(nobody), &question, true);
+    let publishing = publish(consumer, Key::Node(nobody), &question, /* mandatory */ true);
     match consumer.producer.control_publisher().within(PROBE_TIMEOUT, publishing).await {
         Some(Err(error)) if is_refused(&error) => {
             mailbox.close().await;

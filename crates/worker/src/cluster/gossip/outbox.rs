@@ -41,11 +41,11 @@ const BEATS: usize = 2;
 const STALE: Duration = Duration::from_secs(4);
 
 pub(super) enum Outgoing {
-    /// A message on the cluster exchange.
+    /// A message on the cluster exchange. If it is `mandatory`, the membership learns whether any queue has got it.
     Message { key: Key, message: Arc<Message>, mandatory: bool },
     /// An event, perhaps on behalf of another worker.
     Event { hostname: Arc<str>, pid: Option<i64>, clock: Option<u64>, kind: &'static str, fields: Map },
-    /// The last heartbeats of all members, for a worker that has asked.
+    /// The last heartbeats of all members, for a worker that has asked. It is not `mandatory`.
     Load(NodeId, Arc<load::Answer>),
     /// The event `worker-online` once more, because the others believe that this worker is gone.
     Announce,
@@ -54,7 +54,7 @@ pub(super) enum Outgoing {
 /// What the membership needs to know about a published message, or the broker's refusal of the cluster exchange.
 pub(super) type Outcome = Result<Input<'static>, Refusal>;
 
-/// The last roster in encoded form, with the leader, term and version that identify it.
+/// The last roster in encoded form, identified by the leader, its term of office and the roster's version.
 type Roster = Mutex<Option<((NodeId, u64, u64), Encoded)>>;
 
 /// Publishes messages until it is dropped.
@@ -172,7 +172,7 @@ async fn send(consumer: &Arc<Consumer>, roster: &Roster, since: Instant, next: O
             None
         }
         Outgoing::Announce => {
-            // The heart has a timeout only between the first `worker-online` and `worker-offline`.
+            // The heart, which times this worker's heartbeats, has a timeout only while the worker is online.
             if consumer.cluster.heart().next_timeout().is_some() {
                 heart::send(consumer, HeartInput::Start).await;
             }

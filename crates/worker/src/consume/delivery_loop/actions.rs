@@ -1,6 +1,7 @@
-//! Carries out what the dispatch machine decides.
+//! Carries out what the dispatch machine decides. [`Action`] describes each decision.
 //!
-//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit.
+//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit. A *parked* countdown is one
+//! that the worker has no room for: it keeps only the handle, and has the message delivered again when it is due.
 
 use std::sync::Arc;
 
@@ -20,13 +21,15 @@ impl DeliveryLoop {
             let mut exempt = Vec::new();
             self.act(&mut exempt).await;
             self.dispatcher.measure();
+            // Adds the tasks that run from memory, because the broker has lost their messages (`consume/rescue.rs`).
             self.dispatcher.release_rescued();
             let machine = &mut self.dispatcher.machine;
+            // A *claim* is the broker's recent confirmation that the deliveries are still this worker's.
             (machine.facts.has_claim, machine.facts.counts_deliveries) =
                 (self.acks.has_claim(), self.session.counts_deliveries());
             let (had_parked, was_blocked, next) =
                 (machine.parked() > 0, machine.is_blocked(), machine.step());
-            // The machine is blocked while it returns overdue tasks. It parks countdowns that it has no room for.
+            // The machine is blocked while it returns overdue tasks.
             if !was_blocked && machine.is_blocked() {
                 tracing::warn!(
                     "Tasks have waited for a slot beyond the visibility timeout: they return to their queues"
@@ -73,6 +76,8 @@ impl DeliveryLoop {
                 Action::Offer(task) => {
                     if let Some(admission) = &mut self.admission {
                         let leased = task.ack.tag().zip(self.session.leases());
+                        // By the id of its publication, the store tells a repeated delivery from an equal message.
+                        // With its row, a limit store in the broker's database takes the task over atomically.
                         let publication = leased.and_then(|(tag, leases)| leases.publication(tag));
                         let row = leased.and_then(|(tag, leases)| leases.held_row(tag));
                         admission.offer(task, publication, row, &mut self.dispatcher.receiver).await;
@@ -86,7 +91,7 @@ impl DeliveryLoop {
                 }
                 Action::End(task, fate) => {
                     if let Fate::Fail(_) = fate {
-                        self.dispatcher.receiver.announcer.announce(&task.info, false).await;
+                        self.dispatcher.receiver.announcer.announce(&task.info, /* may_return */ false).await;
                     }
                     if let Some(suspects) = &self.suspects {
                         suspects.end(task, fate);
@@ -111,7 +116,6 @@ impl DeliveryLoop {
                     _ => exempt.push((queue, change)),
                 },
                 Action::Limit(prefetch, batch) => self.acks.set_limit(prefetch, batch),
-                // Replaces a RabbitMQ consumer by one with another limit.
                 Action::Renew { queue, limit, drains } => {
                     let (session, name) = (self.session.clone(), Arc::<str>::from(self.name_of(queue)));
                     tracing::debug!("prefetch count of {name}: {limit:?}");
@@ -127,8 +131,8 @@ impl DeliveryLoop {
                 Action::Poll(queue) => {
                     let (connection, name) =
                         (self.subscriber.connection.clone(), self.name_of(queue).to_owned());
-                    // The number of consumers matters only on RabbitMQ, where the machine may cancel its own in favour
-                    // of others.
+                    // Only RabbitMQ has `credit`, the control over consumers. Only there does their number matter,
+                    // because the machine may cancel its own in favour of others.
                     let minds_consumers = self.session.credit().is_some();
                     let counting = async move {
                         let load = if minds_consumers {
