@@ -26,7 +26,6 @@ const DISAGREEMENT: i64 = 600 * SECOND;
 /// An entry of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// Its app.
     pub app: String,
     /// Tells it from other entries with its name.
     pub id: String,
@@ -107,7 +106,6 @@ fn has_other_destination(one: &Record, other: &Record) -> bool {
     !one.identity.is_empty() && !other.identity.is_empty() && one.identity != other.identity
 }
 
-/// A change of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// Skip its runs.
@@ -138,9 +136,6 @@ pub(crate) async fn register(connection: &dyn Connection, app: &str, class: &str
 }
 
 /// The last heartbeat of each app's leader, for the schedulers of other classes. They come every 30 s.
-///
-/// # Errors
-/// Those of the broker.
 pub async fn last_seen(connection: &dyn Connection) -> Result<BTreeMap<String, Time>, Error> {
     let rows = read(connection, SEEN).await?;
     Ok(rows.into_iter().filter_map(|(app, time)| Some((app, time.parse().ok()?))).collect())
@@ -154,17 +149,11 @@ pub(crate) async fn record_heartbeat(connection: &dyn Connection, app: &str) -> 
 }
 
 /// The entries of the versions that run, or else of the one that ran last, by their names.
-///
-/// # Errors
-/// Those of the broker.
 pub async fn list(connection: &dyn Connection, app: &str) -> Result<Vec<Listed>, Error> {
     Ok(listed(app, &read(connection, &ledger_name(app, "")).await?, now()))
 }
 
 /// Changes the entries of an app that have these ids, and returns them. A pause applies to all forms of an entry.
-///
-/// # Errors
-/// Those of the broker.
 pub async fn apply(
     connection: &dyn Connection,
     app: &str,

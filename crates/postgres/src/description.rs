@@ -73,7 +73,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
         if BROKER_OPTIONS.contains(&name) {
             // As in the Python transport, a parameter in the URL overrides the option.
             if !is_in_url(name) {
-                parameters.add_value("", name, value)?;
+                parameters.add_value(/* prefix */ "", name, value)?;
             }
         } else if !MET.contains(&name) {
             parameters.report(name);

@@ -64,7 +64,7 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
     except BaseException as error:
         cause = error.__cause__ if isinstance(error, application.Unusable) else None
         fail(FAILED, f"cannot import the app: {describe(cause or error)}")
-    # An app may add its own command `check` to Celery's. That takes precedence if `check_may_be_hidden` allows it, and
+    # An app may add its own command `check` to Celery's. That wins unless the user has typed `check-worker`, and only
     # if Celery would find it: only a version that imports the app while it parses `-A` does.
     group = getattr(sys.modules.get("celery.bin.celery"), "__dict__", {}).get("celery")  # triggers no lazy import
     loads_early = group is not None and any(option.type.name == "application" for option in group.params)
@@ -127,6 +127,7 @@ def serve(worker: Any) -> NoReturn:
         "result_store": partial(examine_store, worker.app),
     }
     while message := messenger.receive():
+        # `name` is a question with its keyword arguments, or a credential provider. An answer is (succeeded, value).
         (kind, number, name, *arguments), _ = message
         try:
             answer = True, plain(ask_provider(name) if kind == "credentials" else questions[name](**arguments[0]))

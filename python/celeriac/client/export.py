@@ -53,7 +53,7 @@ def forget_this_machine() -> None:
 
 def queues_of(app: Any) -> dict[str, str]:
     places = {name: places_of(app, {"task": name}) for name in app.tasks if not name.startswith("celery.")}
-    return {name: found[0] for name, found in places.items() if found}
+    return {name: found[0] for name, found in places.items() if found}  # the first place is the queue's name
 
 
 def any_connection(app: Any) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Stores the state of a task in one round trip, where Celery reads and then writes (`celery/backends/redis.py`).
 
-Whatever fails here, Celery does again in its own way.
+A Lua script (`redis_script.py`) does both. Whatever fails here, Celery does again in its own way.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ CLIENT = frozenset(("execute_command", "get", "pipeline"))
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
 TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|moved|wrongtype", re.IGNORECASE)
 
-#: The id under which this process has stored a state last.
+#: The id under which this process has stored a state last. `deferral_rules.py` reads it.
 last_written: Any = None
 
 
@@ -105,6 +105,7 @@ def has_connection(pool: Any) -> bool:
 
 def store(backend: Any, path: FastPath, task_id: Any, value: bytes, state: str, part: Part = NO_PART) -> bytes | None:
     """Runs the script, and again to replace an older state. A success that stays, as in Celery, counts as stored."""
+    # The outcome `OLDER` is one byte, followed by the stored value. The next write may replace exactly that value.
     replaces = REPLACES_NOTHING
     while (outcome := write(backend, path, task_id, value, replaces, part)) and outcome.startswith(OLDER):
         older = backend.decode_result(replaces := outcome[1:])["status"]

@@ -56,7 +56,7 @@ def catch_up(is_idle: Callable[[], bool]) -> None:
 def of(end: Ending | None, producer: Any, arguments: tuple[Any, ...]) -> Confirms | None:
     """The `Confirms` of a producer. `None` for another broker, or if the app manages confirms or the connection."""
     channel, app = producer.channel, end.app if end else current_app
-    if not isinstance(channel, amqp.Channel) or not policy.of(app).holds_results:
+    if not isinstance(channel, amqp.Channel) or not policy.of(app).holds_results:  # `celeriac_hold_results`
         return None
     connection = channel.connection and channel.connection.client
     chosen = connection and connection.transport_options.get("confirm_publish")  # `None` unless the app sets it
@@ -136,7 +136,7 @@ class Confirms:
             trailing = self
         else:
             end.channels = end.channels if self in end.channels else (*end.channels, self)
-            end.confirms_first |= not is_routine
+            end.confirms_first |= not is_routine  # the task then waits before its result is stored
 
     def is_trusted(self) -> bool:
         return time.monotonic() < min(self.last_send, self.last_confirm) + TRUST
@@ -170,7 +170,7 @@ class Confirms:
         return False
 
     def read_while(self, is_due: Callable[[], bool], end: Ending | None) -> None:
-        """Reads confirms. Only `main/writer.py` waits out an alarm, because running tasks are what can end it."""
+        """Reads confirms. Only a repeated write (`main/writer.py`) waits out an alarm: running tasks can end that."""
         while is_due() and (not self.is_blocked or (end and end.is_repeated)):
             self.channel.connection.drain_events(timeout=None if self.is_blocked else SILENCE)
 

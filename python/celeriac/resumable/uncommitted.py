@@ -57,6 +57,7 @@ class Uncommitted:
             for work, steps in list(self.uncovered.items()):
                 if not work.is_open:
                     del self.uncovered[work]
+                # `steps` is empty after a step that ran alone, so the next step to end covers the work again.
                 elif is_alone or not steps or own_step in steps:
                     self.cover_work(work, unchanged)
                 if is_alone:
@@ -66,7 +67,7 @@ class Uncommitted:
         owner: Any = work.owner()
         if owner is None:  # nobody can commit it
             del self.uncovered[work]
-        elif not is_session(owner):
+        elif not is_session(owner):  # a connection has made its writes; a session counts for unflushed ones
             self.wait_for(work)
         elif owner not in unchanged and has_unflushed(owner):
             self.wait_for(work)

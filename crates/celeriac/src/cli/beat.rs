@@ -42,7 +42,6 @@ pub(super) struct Options {
     max_interval: Option<String>,
 }
 
-/// Runs the scheduler until a signal ends it.
 pub(super) fn run(mut builder: AppBuilder, options: Options, no_color: bool) -> Result<ExitCode, Error> {
     settings::assign_all(&mut builder.config, &options.settings)?;
     let app = builder.build()?;

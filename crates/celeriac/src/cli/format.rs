@@ -25,7 +25,6 @@ enum Piece {
     },
 }
 
-/// The content of a log line.
 pub(super) struct Record<'a> {
     pub level: Level,
     pub time: &'a DateTime<Local>,

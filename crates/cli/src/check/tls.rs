@@ -48,7 +48,7 @@ impl Tls {
         match (is_on, is_unverified, is("ssl_check_hostname", &["false"])) {
             (false, ..) => Tls::Off,
             (true, true, _) => Tls::Unverified,
-            (true, false, true) => Tls::AnyHost,
+            (true, false, true) => Tls::AnyHost, // the check of the host name is switched off
             (true, false, false) => Tls::Verified,
         }
     }

@@ -25,7 +25,6 @@ const ACK_TIMEOUT: f64 = 10.0;
 /// Seconds until an undecided election is given up, and a decided one is forgotten.
 const EXPIRE: f64 = 60.0;
 
-/// One election, as this worker sees it.
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) opened: f64,
@@ -55,13 +54,11 @@ pub(super) struct Round {
     previous: Option<Decision>,
 }
 
-/// The result of an election.
 #[derive(Debug)]
 struct Decision {
     leader: String,
     /// Whether this worker was a candidate.
     stood: bool,
-    /// The hostnames of the candidates.
     hostnames: HashSet<String>,
 }
 
@@ -97,6 +94,7 @@ impl Round {
     ///
     /// The published candidacy comes back and counts like any other.
     pub(super) fn stand(&mut self, topic: String, action: Value, now: f64) -> Result<(), String> {
+        // A worker that stood in the earlier election is no latecomer to it, so this is a new election.
         self.previous = self.previous.take().filter(|previous| !previous.stood);
         if let Some(previous) = &self.previous {
             return Err(previous.leader.clone());
@@ -118,15 +116,13 @@ impl Round {
         }
     }
 
-    /// A worker has sent an ack.
     pub(super) fn add_ack(&mut self, hostname: &str) {
         if self.leader.is_none() && !self.acks.contains(hostname) {
             self.acks.insert(hostname.to_owned());
         }
     }
 
-    /// A worker is gone. If it had sent an ack, others may have decided for it, so that it remains a
-    /// candidate.
+    /// A worker is gone. If it had sent an ack, others may have decided for it, so it remains a candidate.
     pub(super) fn remove_silent(&mut self, hostname: &str) {
         if self.leader.is_none() && !self.acks.contains(hostname) {
             self.candidates.remove(hostname);
@@ -210,8 +206,7 @@ impl Round {
         times.into_iter().flatten().fold(self.opened + EXPIRE, f64::min)
     }
 
-    /// Whether all required acks are there: ours, the candidates', and those of the members at the first
-    /// candidacy.
+    /// Whether all required acks are there: ours, the candidates', and those of the members at the first candidacy.
     fn is_complete(&mut self, me: &str, members: &Members) -> bool {
         let Some(moment) = self.moment else { return false };
         let must_ack = |name: &str| {

@@ -53,7 +53,7 @@ async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Ve
     let broker = monitor.client.parts.producer.publisher().transport().quirks();
     let mut found = Vec::new();
     // Waits for the rate limit of questions, which only a large cluster has.
-    monitor.turn(1, names.len()).await;
+    monitor.turn(/* questions */ 1, names.len()).await;
     for reply in monitor.ask(&names, "reserved", Map::new()).await? {
         let Some(seen) = busy.get_mut(&reply.node) else { continue };
         let (waiting, remedy) = match monitor.live().cluster.workers.get(&reply.node) {

@@ -120,7 +120,7 @@ impl Owner {
 
     /// Waits until the server has confirmed all settlements so far.
     pub(super) async fn confirmed(&self) -> Result<(), Error> {
-        let (wanted, _) = self.state().settlements();
+        let (wanted, _confirmed) = self.state().settlements();
         let mut is_polling = self.is_polling.subscribe();
         tokio::select! {
             biased;
@@ -129,7 +129,7 @@ impl Owner {
         }
     }
 
-    /// The same after the current poll, which may have claimed messages that nobody wants any more.
+    /// The same after the current poll, which may have taken messages that nobody wants any more.
     pub(super) async fn drained(&self) -> Result<(), Error> {
         let mut is_polling = self.is_polling.subscribe();
         if *is_polling.borrow_and_update() {
@@ -177,7 +177,7 @@ impl Owner {
             self.life.end(LEFT.clone());
             release(&link, self.id, &Inheritance::default())
                 .await
-                .inspect_err(|_| self.lost.add(self.id, false))
+                .inspect_err(|_| self.lost.add(self.id, /* is_worker */ false))
         };
         if let Err(error) = leaving.await {
             tracing::debug!("what this connection holds returns later: {error}");
@@ -192,6 +192,7 @@ impl Owner {
             reason = link.ended() => reason,
             Err(reason) = self.keep_polling(&link, wakeups) => reason,
             reason = self.keep_renewing(IDLE) => reason,
+            // Adds a header to the tasks of owners that are about to count as lost, so the next worker sees the death.
             never = self.keep_marking(IDLE) => never,
         };
         if reason != *LEFT {

@@ -84,6 +84,8 @@ impl Poll {
 }
 
 /// The answer has one array for each field of the messages, in the order of their queues, and the count for each queue.
+/// Its columns: 0 `is_alive`; by queue 1 `counts`, 2 `waits`; by message 3 `ids`, 4 `redelivered`, 5 `headers`,
+/// 6 `envelopes`, 7 `bodies`; after a renewal 8 `consumed`, 9 `suspects`, 10 `processes`, 11 `is_replicated`.
 fn read(row: &Row) -> Result<Answer, Error> {
     fn list<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<impl Iterator<Item = T>, Error> {
         Ok(column::<Option<Vec<T>>>(row, index)?.into_iter().flatten())

@@ -49,13 +49,11 @@ pub struct Holder {
     /// The name of a celeriac connection; `None` for all Python workers together.
     pub owner: Option<String>,
     pub life: Life,
-    /// How many messages it holds.
     pub held: u64,
     /// How long ago the oldest lease was taken or renewed.
     pub oldest: Duration,
 }
 
-/// Whether a holder is alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Life {
     /// It sends heartbeats.
@@ -66,7 +64,6 @@ pub enum Life {
     Unknown,
 }
 
-/// Something that is wrong.
 #[derive(Debug, Clone)]
 pub struct Finding {
     /// A description in one line.

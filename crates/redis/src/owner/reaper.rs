@@ -39,8 +39,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     let mut pauses = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
     loop {
-        // While this connection keeps the leases of a lost one's running tasks, it often checks whether these have
-        // ended.
+        // While this connection keeps the leases of a lost one's running tasks, it often checks for their end.
         let carries = connection.upgrade().is_some_and(|connection| carried::carries(&connection));
         let report = tokio::select! {
             report = reports.recv() => match report {
@@ -138,7 +137,7 @@ async fn reap_all(
     }
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(()) };
     let (mut dead, mut marked) = (report.verdict.dead.clone(), HashMap::new());
-    // The verdict rests on a sample, so the holder of the lock asks for all late owners.
+    // A heartbeat lists only a sample of the *late* owners, whose heartbeats are overdue. So this asks for all.
     if report.has_more {
         let (mut watch, asked) = (report.watch, Instant::now());
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
@@ -215,7 +214,8 @@ fn seconds(last_seen: &str) -> u64 {
     )
 }
 
-/// Removes a marked owner that has these leases. Returns how many messages were requeued.
+/// Removes a marked owner that has these leases. Returns how many messages were requeued. For a dead worker,
+/// `last_seen` is its last sign of life, which each message gets as a header.
 async fn remove(
     connection: &ConnectionState,
     owner: &str,
@@ -223,6 +223,7 @@ async fn remove(
     last_seen: Option<u64>,
 ) -> Result<i64, Error> {
     let client = &connection.client;
+    // Requeues the messages that had left their queues for this owner, and have no lease yet.
     shared_queues::empty_handovers(connection, owner).await?;
     // A key records the reaping, so that a returning worker knows that its messages were requeued and not lost. Another
     // process needs it even if no leases are left, since the visibility timeout may have requeued them.

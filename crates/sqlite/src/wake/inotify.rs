@@ -10,13 +10,11 @@ use std::time::Duration;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init};
 
-/// Wakes the database thread.
 pub(crate) struct Waker {
     asleep: AtomicBool,
     event: OwnedFd,
 }
 
-/// Lets the database thread sleep.
 pub(crate) struct Sleeper {
     waker: Arc<Waker>,
     changes: OwnedFd,

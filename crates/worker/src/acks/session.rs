@@ -56,15 +56,13 @@ pub(crate) struct SessionAcks {
     settled: AtomicU64,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
-    /// Until when the deliveries are this worker's for certain. `None` where they stay so for as long as the session
-    /// lasts.
+    /// Until when the deliveries are this worker's for certain. `None` where they stay so while the session lasts.
     claim: Option<Arc<Claim>>,
     /// Whether a restart or a failover may undo what the broker has confirmed.
     pub(super) may_roll_back: bool,
 }
 
 impl SessionAcks {
-    /// For a session that has this limit.
     pub(crate) fn new(session: &dyn Session, limit: Prefetch) -> Arc<Self> {
         Arc::new(SessionAcks {
             limit: Mutex::new(Limit { wanted: Some(limit), is_new: false }),
@@ -189,6 +187,7 @@ impl SessionAcks {
                     tokio::time::timeout(LINGER, self.flush.notified()).await.is_err()
                 }
             };
+            // Acknowledgements that need a frame each wait for half a batch, but not after `LINGER` has passed.
             let scattered = if lingered { 0 } else { self.batch.load(Ordering::Relaxed).div_ceil(2) };
             self.send(session, scattered).await?;
             if self.tags().pending() > 0 {
@@ -209,6 +208,7 @@ impl SessionAcks {
             let mut tags = self.tags();
             (tags.flush(scattered), std::mem::take(&mut tags.failed), tags.flushes)
         };
+        // `failed` has the requeued tags of failed tasks, which count towards RabbitMQ's delivery limit.
         if let Some(credit) = session.credit().filter(|_| !failed.is_empty()) {
             credit.mark_failed(&failed);
         }

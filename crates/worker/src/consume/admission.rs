@@ -8,8 +8,7 @@
 //!
 //! The worker takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start.
 //! The store and the queues take turns for the slots. When it is the store's turn, other requests are held back. When a
-//! long task from the store ends, its slot stays free for a short *head start*, in which the broker can deliver a task
-//! for it.
+//! long task from the store ends, its slot stays free for a short *head start*, in which the broker can fill it.
 
 mod demand;
 mod holders;
@@ -46,8 +45,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A redelivered duplicate waits so long before it is dismissed, because it comes again whenever its outcome cannot be
 /// stored.
 const DUPLICATE_PAUSE: Duration = Duration::from_secs(3);
-/// The time between two rounds whose only purpose is to declare this worker's limits, while the store has different
-/// ones.
+/// The time between two rounds that only declare this worker's limits, while the store has different ones.
 const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
 /// The broker's head start is the task's time divided by this, so that an empty queue costs little of a slot's time.
 const HEAD_START_DIVISOR: u32 = 20;
@@ -245,7 +243,7 @@ impl Admission {
 
     /// Acknowledges a stored task, dismisses a duplicate, and lets any other wait for news of its holder.
     async fn follow(&mut self, verdict: Verdict, mut pending: Pending, dispatcher: &mut Dispatcher) {
-        // A holder that seems gone to the store is alive if its retry was found waiting in the broker.
+        // `Doubtful` says that the holder may be gone. It is alive if its retry was found waiting in the broker.
         let verdict = match (verdict, pending.scheduled_holder.take()) {
             (Verdict::Doubtful(holder), Some(scheduled)) if holder == scheduled => Verdict::Duplicate(holder),
             (verdict, _) => verdict,
@@ -286,6 +284,8 @@ impl Admission {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
         self.turns.update(&view.backlogs, machine.is_stuck(), now);
+        // `wants` are the sources to take from, and `rests` those whose tasks others may pass. `due` is when a wanted
+        // task may start, and `disagrees` says that the store has other limits than this worker.
         let Demand { wants, rests, due, disagrees } =
             Demand::of(&self.consumer, machine, &self.turns, &view, &offers, &mut self.unknown);
         self.limiter.set_rests(rests);
@@ -326,7 +326,8 @@ impl Admission {
 
     fn free_slots(&self, machine: &Machine<Box<Request>>) -> usize {
         let slots = if self.is_ending { 0 } else { self.consumer.pool.max_concurrency() };
-        // A task with a strategy of its own, or one that is discarded, may have a permit and no slot.
+        // A task with a custom Celery `Strategy`, or a discarded one, may have a permit and no slot. So Celery's
+        // prefetch count, where 0 is no limit, bounds the permits.
         let max_permits = match celery_count(&self.consumer) {
             0 => usize::MAX,
             count => slots.max(count.into()),
@@ -349,7 +350,7 @@ impl Admission {
         self.give_back(&mut dispatcher.machine);
     }
 
-    /// Returns the requests to their queues.
+    /// Drops all offered requests, which returns them to their queues.
     pub(super) fn give_back(&mut self, machine: &mut Machine<Box<Request>>) {
         self.flight = None;
         self.limiter.forget_retries();

@@ -27,9 +27,8 @@ use crate::request::{Request, RequestInfo};
 
 /// *Runners* are async tasks, one for each slot, that take requests from one queue.
 ///
-/// A busy runner takes none, so no request waits behind a long one
-/// while another runner is free. Tasks that were measured as short share a runner, because waking another
-/// costs more than running them.
+/// A busy runner takes none, so no request waits behind a long one while another runner is free. Tasks that were
+/// measured as short share a runner, because waking another costs more than running them.
 pub(crate) struct NativeExecutor {
     shared: Arc<Shared>,
     tracer: Arc<Tracer>,
@@ -186,7 +185,6 @@ impl Shared {
     }
 }
 
-/// A runner: runs one request after the other.
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
     let queue = &shared.queue;
     let is_adaptive = tracer.app.policy.is_adaptive;
@@ -204,7 +202,7 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut aftermath);
         if !running.await {
             let (ending, info) = (tracer.clone(), info.clone());
-            tracer.outbox.finish(0, async move { ending.announce_cancelled(&info).await }).await;
+            tracer.outbox.finish(/* size */ 0, async move { ending.announce_cancelled(&info).await }).await;
         }
         // A request that the broker took back before its start says nothing about the duration.
         if !aftermath.was_unclaimed {

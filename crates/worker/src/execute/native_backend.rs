@@ -59,7 +59,7 @@ impl Backend for Arc<Tracer> {
         let end = async move {
             let RequestInfo { headers, body, .. } = &*info;
             if is_duplicate {
-                tracer.announce_revoked(&info, &text, None, false).await;
+                tracer.announce_revoked(&info, &text, /* signal */ None, /* expired */ false).await;
                 return tracer.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
             }
             let exception = Exception::new("TypeError", "builtins", text);
@@ -71,7 +71,7 @@ impl Backend for Arc<Tracer> {
             tracer.call_errbacks_of(&info, &meta).await;
             tracer.events.task("task-failed", &info, |fields| _ = fields.insert("exception", &*shown));
             // Saves the message for `celeriac failed`.
-            tracer.unrun.keep_request(&info, &shown, true).await;
+            tracer.unrun.keep_request(&info, &shown, /* may_reject */ true).await;
         };
         if self.outbox.finish(size, end).await != Finish::GivenUp {
             request.end(if is_duplicate { Outcome::Revoked } else { Outcome::Unreadable }, &self.events);
@@ -97,6 +97,7 @@ impl Backend for Arc<Tracer> {
         Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
     }
 
+    /// Stores some of the ids as revoked, and returns the rest for another call.
     async fn mark_revoked(&self, mut ids: Vec<String>, _is_late: bool) -> Vec<String> {
         const AT_ONCE: usize = 64;
         let rest = ids.split_off(ids.len().min(AT_ONCE));
@@ -109,6 +110,7 @@ impl Backend for Arc<Tracer> {
         rest
     }
 
+    /// Fails a task of a dead worker. Returns false if the task had ended, and an error if the judge should try again.
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
         let Loss { origin, worker, reason } = loss;
         let TaskMessage { headers, properties, body } = message;
@@ -140,6 +142,7 @@ impl Backend for Arc<Tracer> {
         let end = async move {
             let TaskMessage { headers, properties, body } = &message;
             let reply_to = properties.reply_to.as_deref();
+            // `again`: the dead worker or another judge may have counted the task in its chord already.
             let ended = Ended { headers, reply_to, again: true, settled: false, stores_errors };
             tracer.end_workflow(ended, body, &meta).await;
             tracer.call_errbacks_in(headers, &origin, body, &meta).await;

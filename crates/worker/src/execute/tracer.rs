@@ -1,5 +1,4 @@
-//! Steps that several outcomes of Rust tasks share: storing a state, ending a workflow, calling errbacks, reporting a
-//! revoke.
+//! Steps that outcomes of Rust tasks share: storing a state, ending a workflow, calling errbacks, reporting a revoke.
 
 use std::sync::Arc;
 
@@ -76,8 +75,7 @@ impl Tracer {
     pub(super) async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = self.decode(body).await {
             self.end_part(ended, body.embed.chord, meta).await;
-            // If the task was delivered before (`again`) and succeeded then, the next step is sent, and the chain goes
-            // on.
+            // If an earlier delivery (`again`) has succeeded, that run has sent the next step, so the chain goes on.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
             let is_continued = body.embed.chain.is_empty() || (ended.again && has_succeeded().await);
@@ -112,8 +110,7 @@ impl Tracer {
         }
     }
 
-    /// Counts a task in the chord with this body. Returns false if the store has failed, so that the task should run
-    /// again.
+    /// Counts a task in the chord with this body. Returns false if the store has failed, so the task should run again.
     pub(super) async fn end_part(
         &self,
         ended: Ended<'_>,
@@ -140,7 +137,6 @@ impl Tracer {
         }
     }
 
-    /// Calls the errbacks that are in this body.
     pub(super) async fn call_errbacks_in(
         &self,
         task: &TaskHeaders,
@@ -261,7 +257,7 @@ fn readable_part(body: &EncodedBody, accept: &Accept) -> Option<EncodedBody> {
     codec::encode(&bare, Serializer::from_content_type(&body.content_type)?, None).ok()
 }
 
-/// A request as its workflow sees it.
+/// A request as its workflow sees it. `again`: it may have ended before. `settled`: it does not run again.
 pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
     Ended {
         headers: &info.headers,

@@ -58,7 +58,8 @@ pub(super) async fn pass(
     }
 }
 
-/// Fails the task of a case only if it has certainly not ended, and its id has no other run. In doubt, its outcome is unknown.
+/// Fails the task of a case only if it has certainly not ended, and its id has no other run. In doubt, its
+/// outcome is unknown. `search` looks for such a run. `may_postpone` says that the judge has attempts left.
 pub(super) async fn carry_out(
     consumer: &Consumer,
     log: &RecoveryLog,
@@ -71,7 +72,8 @@ pub(super) async fn carry_out(
     let read = task.read(&consumer.settings.accept);
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
     let has_store_and_errbacks = is_competent(consumer, log, task, name);
-    // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
+    // A Rust worker, which has no `codec` from Python, may share a Python app's log, and would miss the workflow in a
+    // pickle. `Foreign::Keep` lets values pass that only Python knows, so that these alone make no body opaque.
     let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
     let is_opaque = match &read {
         Ok((message, _)) if has_store_and_errbacks && consumer.codec.is_none() => {
@@ -196,7 +198,8 @@ async fn report_unknown(consumer: &Consumer, case: &Case, message: TaskMessage, 
     }
 }
 
-/// Whether this worker has the task's result store and errbacks. Any consumer of its queue has that store, by whatever URL.
+/// Whether this worker has the task's result store and errbacks. Any consumer of its queue has that store, by
+/// whatever URL. `needs` names the store's hash and the errbacks; records from before celeriac 0.4.0 lack it.
 fn is_competent(consumer: &Consumer, log: &RecoveryLog, task: &Early, name: Option<&str>) -> bool {
     let (has, needs) = (|name: &str| consumer.tasks.get(name).is_some(), task.needs.as_ref());
     let has_store = consumer.queues.lock().iter().any(|queue| queue.name() == task.queue)

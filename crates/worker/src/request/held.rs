@@ -53,7 +53,7 @@ pub(crate) struct HeldRequests {
     pub(crate) ended: Ends,
     /// By queue, the tasks that wait here for a worker that knows them. They are no requests.
     pub(crate) unregistered: Mutex<HashMap<Arc<str>, u64>>,
-    /// The sender behind [`follow_ends`](Self::follow_ends).
+    /// Takes the requests whose end must go into the recovery log.
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
 
@@ -150,6 +150,7 @@ impl HeldRequests {
             history.delivered(key);
             return Recognized::New(ack);
         }
+        // A request from the limit store holds a permit and no delivery, so the broker cannot have repeated it.
         if let Some(held) =
             self.find(id).filter(|held| held.key == Some(key) && !held.progress.is_from_store())
         {
@@ -205,8 +206,7 @@ impl HeldRequests {
 pub(crate) struct Listing {
     pub(super) requests: Arc<HeldRequests>,
     info: Arc<RequestInfo>,
-    /// Whether the message has moved on without a run, so that this request does not count for the mean duration of
-    /// tasks.
+    /// Whether the message has moved on without a run, so that it does not count for the mean duration of tasks.
     pub(super) is_moved: bool,
     /// Set once the message is acknowledged. The drop then decides whether a redelivery may be skipped.
     pub(super) acknowledgement: Option<Acknowledgement>,
@@ -228,6 +228,7 @@ impl Listing {
     fn conclude(&self, acknowledgement: Acknowledgement) {
         let Redelivery { rerun_reason, enters_history, is_recorded_as_finished } =
             self.redelivery(&acknowledgement);
+        // The recovery log then tells other workers that the task has run, although its acknowledgement is lost.
         if is_recorded_as_finished {
             self.info.progress.lose_ack();
         }
@@ -247,6 +248,7 @@ impl Listing {
     fn redelivery(&self, acknowledgement: &Acknowledgement) -> Redelivery {
         let progress = &self.info.progress;
         let run = FirstRun {
+            // *Doubted*: a fault may have lost its result or a message. *Cut short*: it has started and has no outcome.
             may_be_spoiled: progress.is_doubted() || progress.is_cut_short(),
             has_failed: progress.has_failed(),
             may_have_sent: progress.may_have_sent(),
@@ -287,18 +289,17 @@ impl Drop for Listing {
             self.requests.ended.add(progress.duration());
         }
         progress.dropped();
-        // The recovery log needs the end if it has the start, if the end was not orderly, or if a return could look
-        // like a death.
+        // The recovery log needs the end if it has the start, if the end was not orderly, or if a late task returns to
+        // its queue for the first time, since its redelivery would look like a death.
         let concerns_other_workers =
             progress.is_recorded() || progress.end() != Some(End::Orderly) || self.info.is_first_return();
         if concerns_other_workers && let Some(ends) = self.requests.ends.get() {
-            let _ = ends.send(self.info.clone()); // the worker has ended
+            let _ = ends.send(self.info.clone()); // it fails only after the worker's end
         }
         // The `RequestInfo` may live on elsewhere, so a waiting second delivery is requeued now.
         drop(self.info.redelivered.settle());
         let mut requests = lock(&self.requests.held);
-        // If a new call with the same id has replaced this request, that call is put back, and this one leaves
-        // `replaced`.
+        // If a new call with the same id has replaced this request, that call is put back, and this leaves `replaced`.
         let listed = requests.take(self.info.headers.id.as_str());
         if listed.as_ref().is_none_or(|listed| !Arc::ptr_eq(&listed.0, &self.info)) {
             requests.extend(listed);
@@ -307,7 +308,6 @@ impl Drop for Listing {
     }
 }
 
-/// Compares requests by id.
 struct ById(Arc<RequestInfo>);
 
 impl Borrow<str> for ById {

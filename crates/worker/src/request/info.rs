@@ -27,9 +27,7 @@ pub struct RequestInfo {
     pub properties: Properties,
     /// The body as it was received.
     pub body: EncodedBody,
-    /// The delivery that it came by.
     pub origin: Origin,
-    /// The task that it calls.
     pub task: Arc<TaskEntry>,
     /// For Celery's `map`, `starmap` and `chunks`: the limited task whose function they call.
     pub(crate) called: OnceLock<Arc<TaskEntry>>,
@@ -41,10 +39,9 @@ pub struct RequestInfo {
     pub(crate) key: Option<MessageKey>,
     /// A second delivery of its message, received while it runs.
     pub(crate) redelivered: Redelivered,
-    /// The connection that the worker had when it received the task.
+    /// The number of the connection that the worker had when it received the task.
     pub(crate) connection: u32,
-    /// How much the log, the app and monitors have heard of its receipt, and its `task-received` if that is not sent
-    /// yet.
+    /// How much the log, the app and monitors have heard of its receipt, and its `task-received` while that is unsent.
     pub(crate) announced: Mutex<(Announced, Option<SendEvent>)>,
     /// The bytes of a compressed body, for an executor in another process.
     pub(crate) decompressed: Option<Box<Result<Bytes, DecodeError>>>,
@@ -138,14 +135,12 @@ impl RequestInfo {
         matches!(&self.task.task.limits, Ok(Some(limits)) if limits.locks_retries())
     }
 
-    /// Whether a second delivery could be skipped if this run succeeds. The message must be recognizable. And either
-    /// the broker confirms what tasks send, or only `consumer_timeout` has ended the connection, which loses no
-    /// message.
+    /// Whether a second delivery could be skipped if this run succeeds. The message must be recognizable, and the run's
+    /// sends must be safe: the broker confirms them, or only `consumer_timeout`, which loses none, has disconnected.
     pub(crate) fn may_replace_repeat(&self, confirms_sends: bool) -> bool {
         self.key.is_some() && (confirms_sends || self.progress.has_timed_out())
     }
 
-    /// Its name and id for log lines: `tasks.add[d9c7…]`.
     pub fn label(&self) -> String {
         label(&self.headers)
     }
@@ -164,7 +159,7 @@ impl RequestInfo {
         }
     }
 
-    /// Sends `task-received`, if it is still unsent. It waits while the task may return to its queue.
+    /// Sends `task-received`, if it is still unsent. The event is held back while the task may return to its queue.
     pub(crate) fn send_received(&self) {
         let (level, event) = &mut *lock(&self.announced);
         if let Some(send) = event.take() {
@@ -188,7 +183,6 @@ impl RequestInfo {
         Ok(EncodedBody { data: data.clone()?, compression: None, ..self.body.clone() })
     }
 
-    /// A copy of its message.
     pub(crate) fn message(&self) -> TaskMessage {
         let headers = TaskHeaders::clone(&self.headers);
         TaskMessage { headers, properties: self.properties.clone(), body: self.body.clone() }
@@ -221,7 +215,6 @@ impl RequestInfo {
         self.progress.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// The queue in which its caller waits for the result.
     pub(crate) fn reply_to(&self) -> ReplyTo {
         reply_to(&self.headers, &self.properties)
     }

@@ -17,7 +17,6 @@ const UNSHARED: [&str; 5] = ["", "disabled", "rpc", "memory", "cache+memory"];
 /// How the workers of an app recover each other's tasks.
 #[derive(Debug, Clone)]
 pub struct RecoverySettings {
-    /// The id of the app.
     pub(crate) app: String,
     /// The name of the queue that is the recovery log.
     pub(crate) queue: String,

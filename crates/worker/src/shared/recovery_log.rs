@@ -46,8 +46,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPRESSED: usize = 16 << 10;
 /// How long a worker does without the log after the broker has denied it. The broker logs each attempt.
 const DENIED_PAUSE: Duration = Duration::from_secs(3600);
-/// That pause for a worker that has written to the log before. It is short, because silence would fail the worker's
-/// tasks.
+/// That pause for a worker that has written to the log before. It is short, because silence would fail its tasks.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct RecoveryLog {
@@ -207,18 +206,17 @@ impl RecoveryLog {
     /// The record of calls that have gone back to their queues.
     pub(crate) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();
-        self.entry(serial, State::Finished, Task::Returned(calls), true)
+        self.entry(serial, State::Finished, Task::Returned(calls), /* is_awaited */ true)
     }
 
     /// Replaces the record of a task that has ended by one that fails nothing and matches no call. The judges of all
     /// releases accept that, and the next heartbeat closes it.
     pub(crate) fn blank(&self, serial: u64) -> Entry {
-        self.entry(serial, State::Open, Task::Late(Late::default()), true)
+        self.entry(serial, State::Open, Task::Late(Late::default()), /* is_awaited */ true)
     }
 
-    /// Whether a redelivery of a late task waits until this worker counts as dead. `deaths` counts the workers that
-    /// have died with the task. If there are any, the guard against poison tasks needs that wait to count a further
-    /// one.
+    /// Whether a redelivery of a late task waits until this worker counts as dead. If workers have died with the
+    /// task (`deaths`), the guard against poison tasks needs that wait to count a further death.
     fn is_awaited_in_silence(&self, deaths: u32) -> bool {
         let policy = &self.settings.policy;
         policy.waits_for_first_run || (deaths > 0 && policy.guards_against_poison)
@@ -230,6 +228,7 @@ impl RecoveryLog {
         let millis = |silence: Duration| u64::try_from(silence.as_millis()).ok();
         let limit = self.settings.lost_after.and_then(millis);
         // Others wait for a late task not at all, for three missed heartbeats, or until this worker counts as dead.
+        // `lost_after` is that wait in ms. `dead_after` is the silence that means death, if that is longer.
         let (lost_after, dead_after) = match &task {
             Task::Late(_) if !is_awaited => (Some(0), limit),
             Task::Late(late) if !self.is_awaited_in_silence(late.deaths) => (millis(MISSED), limit),
@@ -250,6 +249,7 @@ impl RecoveryLog {
 
     /// Appends an entry, and returns when the broker has it.
     pub(crate) async fn write(&self, entry: &Entry) -> Result<(), Error> {
+        // A case is a verdict that the judge leaves to other workers, in a queue of its own.
         if let Entry::Case(_) = entry {
             return self.in_time(self.publish(&self.settings.referrals(), entry)).await;
         }
@@ -321,8 +321,7 @@ impl RecoveryLog {
         })
     }
 
-    /// Sends the judge's answer about a redelivered task. If that fails, the asking worker asks again or starts the
-    /// task.
+    /// Sends the judge's answer about a redelivered task. If that fails, the asker asks again or starts the task.
     pub(crate) async fn reply(&self, queue: &str, entry: &Entry) {
         if let Ok(message) = self.encode(entry).await {
             let address = Address::queue(queue);

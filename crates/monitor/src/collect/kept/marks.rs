@@ -58,6 +58,7 @@ fn add(task: &mut Task, failed: &FailedTask) {
         ("root_id", headers.root_id.as_deref().into()),
         ("parent_id", headers.parent_id.as_deref().into()),
     ]));
+    // `task.at` is the time of the task's last event, and `failed.failed` that of the failure.
     if task.state() == State::Failed || task.at > failed.failed {
         return;
     }
@@ -72,5 +73,5 @@ fn add(task: &mut Task, failed: &FailedTask) {
         });
     }
     task.end(State::Failed, &failed.exception, Some(&failed.traceback));
-    task.check_at = None;
+    task.check_at = None; // the end is known, so the monitor need not look for it
 }

@@ -1,6 +1,6 @@
 //! Keeps the delivery loop subscribed: at its start, after changes by remote control, when the broker cancels a
 //! consumer, and when a session is *full*: it has so many unsettled deliveries that RabbitMQ gets slow. It also has the
-//! watchdog check queues that deliver nothing.
+//! watchdog check queues that deliver nothing. `sharing` says whether a session's queues share one prefetch limit.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -53,8 +53,8 @@ impl DeliveryLoop {
     }
 
     async fn apply_limit(&mut self, limit: Prefetch) -> Result<(), Error> {
-        self.acks.set_limit(limit, 1);
-        self.acks.send(&*self.session, 0).await
+        self.acks.set_limit(limit, /* batch */ 1);
+        self.acks.send(&*self.session, 0).await // 0 holds back no acknowledgement
     }
 
     /// Tells the machine of a new session for these queues, and returns its prefetch limit.
@@ -83,13 +83,14 @@ impl DeliveryLoop {
             return Ok(());
         }
         let limit = self.opening(&self.consumer.queues.all());
-        self.acks.set_limit(limit, 1);
+        self.acks.set_limit(limit, /* batch */ 1);
         self.session.set_prefetch(limit).await
     }
 
     pub(super) fn subscribed(&mut self, queue: &TaskQueue) {
         self.open.last_queue += 1;
         let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
+        // Only a renewal fills the second field, by which it tells the new consumer's deliveries from older ones.
         self.open.queues.insert(queue.name().to_owned(), (id, None));
         self.dispatcher.handle(Input::Subscribed(id, self.types.rules(queue, self.open.sharing)));
     }
@@ -100,8 +101,8 @@ impl DeliveryLoop {
         }
     }
 
-    /// Waits for all fetches, and for all renewals, which replace a consumer to change its limit. A late renewal would
-    /// replace a new consumer, and the tags of a fetch belong to the current session.
+    /// Waits for all *fetches*, which take messages beyond a consumer's limit, and *renewals*, which replace a consumer
+    /// to change its limit. A late renewal would replace a new consumer, and a fetch's tags belong to this session.
     pub(super) async fn finish_requests(&mut self) -> Result<(), Error> {
         self.step().await?;
         while let Some(renewed) = self.open.renewals.next().await {
@@ -134,7 +135,7 @@ impl DeliveryLoop {
                 tracing::debug!("Canceled queue {queue}");
                 self.unsubscribed(&queue);
             }
-            // The facts are measured again after every event.
+            // The loop reads the number of slots anew after every event.
             Change::Concurrency => {}
             Change::RateLimit(name) => {
                 let rate = self.consumer.tasks.get(&name).and_then(|task| task.rate());
@@ -225,9 +226,10 @@ impl DeliveryLoop {
         let limits_countdowns =
             !machine.facts.exempts || self.consumer.broker.transport.quirks().limits_countdowns;
         let is_full = limits_countdowns && scheduled >= usize::from(u16::MAX);
+        // With `has_left`, the worker has started no task for so long that it leaves its queues to others on purpose.
         if self.open.stuck.has_left || !machine.is_idle() || is_full {
             return Ok(());
         }
-        self.watchdog.check(&self.subscriber.queue_lengths().await, scheduled == 0)
+        self.watchdog.check(&self.subscriber.queue_lengths().await, /* may_reconnect */ scheduled == 0)
     }
 }

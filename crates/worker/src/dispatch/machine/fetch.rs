@@ -10,6 +10,8 @@
 //!
 //! An *orphan* is a task of an earlier connection that still runs. An *exempt* task, such as a countdown, does not
 //! count against the limit. A *backlog* is a long run of deliveries that need no slot now, such as countdowns.
+//! `session`, `orphans` and `stored` count tasks by [`State`]: this connection's, earlier ones', and the limit store's.
+//! `pace` estimates how many tasks can start soon. `../interface.rs` explains each field of `rules` and `facts`.
 
 use std::time::Duration;
 
@@ -43,6 +45,7 @@ impl<T: Task> Machine<T> {
             // countdowns.
             _ if self.link.channel.sharing == SharedPrefetch::Perhaps => self.limit(),
             _ if self.has_session_limit() => self.session_limit(),
+            // A consumer that cannot be replaced keeps its first limit, so it starts with Celery's count.
             _ if queues.iter().any(QueueRules::keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
             Some(UNLIMITED) => UNLIMITED,
             Some(count) => (count / queues.len().max(1)).max(1),
@@ -91,7 +94,7 @@ impl<T: Task> Machine<T> {
         self.orphans.with_executor().min(self.session[State::Settling])
     }
 
-    /// Whether the count may differ from Celery's.
+    /// Whether the count may differ from Celery's: that is limited, no bootstep has set it, and consumers may change.
     fn is_flexible(&self) -> bool {
         self.rules.is_adaptive
             && self.facts.celery_count > 0
@@ -117,6 +120,8 @@ impl<T: Task> Machine<T> {
         if self.rules.is_disabled || !self.is_flexible() {
             return Depth { kept: fixed, most: fixed };
         }
+        // `boost` is the count that the executor asks for. Short tasks raise the count with `grows`, and long ones
+        // lower it with `shrinks`.
         let kept = boost.min(self.ceiling()).max(if self.rules.shrinks { 0 } else { celery_count });
         let timed = match self.pace.timed(celery_count).min(self.ceiling()) {
             ahead if ahead == 0 || !self.rules.grows => 0,
@@ -199,6 +204,7 @@ impl<T: Task> Machine<T> {
     fn need(&self) -> Need {
         let Facts { now, slots, celery_count, ended, mean, .. } = self.facts;
         let (count, free, held) = (self.window(), self.free() + self.awaited(), self.session.counted());
+        // *Flowing*: many messages pass in a round trip. `self.progress` is when the executor last got or ended a task.
         let is_flowing = count.is_some() && (self.pace.ahead() > 0 || self.pace.has_backlog());
         let is_brief = ended > 0 && mean < BRIEF && (free > 0 || now < self.progress + BRIEF);
         // While all slots are busy, the unused credit of an active queue counts as if it were delivered already.
@@ -259,14 +265,15 @@ impl<T: Task> Machine<T> {
     /// Replaces a queue's consumer by one with this limit, or by none for 0.
     pub(super) fn renew(&mut self, id: QueueId, limit: usize) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
-        // The worker resumes, and nobody has taken the tasks that it returned. A later poll keeps it from returning
-        // them again at once.
+        // The worker had no consumer, so that others would get the tasks, but its last poll found these still queued.
+        // It resumes, and delays the next poll so that it does not return them again at once.
         if queue.limit == 0 && queue.messages > 0 {
             queue.poll_at = Some(self.facts.now + 2 * TICK);
         }
         self.last_consumer += 1;
         queue.renew(self.last_consumer, limit);
         (queue.is_changing, queue.renewed) = (true, Some(self.facts.now));
+        // With `drains`, the old consumer first gets the deliveries that are in flight.
         let drains = queue.rules.counts_deliveries && queue.rules.can_pause;
         self.actions.push_front(Action::Renew { queue: id, limit: prefetch(limit), drains });
     }

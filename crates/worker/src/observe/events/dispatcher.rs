@@ -254,7 +254,6 @@ impl Dispatcher {
         }
     }
 
-    /// Ends [`run`](Self::run).
     pub(crate) fn end(&self) {
         self.end.notify_one();
     }

@@ -1,6 +1,7 @@
 //! How far a loop of a resumable task has come. `Each` and `Pages` share this. The loop's *source* is the app's
 //! function that fetches items after the *cursor*. Its *state* is a small value, such as a total. Both cursor and state
 //! are stored in a *scope*, which has the checkpoints of one nesting *level*: the task, or an item of an outer loop.
+//! The *record* holds all scopes. The flag of `checkpoints.change` says whether a change of it is progress.
 //!
 //! A loop's `next` calls `advance`, fetches by `argument`, and then calls `enter` for an item or `finish` at the end.
 
@@ -20,8 +21,7 @@ use super::loop_state::{LoopState, SharedState, share};
 pub(super) struct Position<'a> {
     level: Result<Level<'a>, CheckpointError>,
     pub name: String,
-    /// The kind of the cursor: `"token"` for `Pages`, and `None` for the keys of `Each`. A later run must have the
-    /// same.
+    /// The kind of the cursor: `"token"` for `Pages`, and `None` for the keys of `Each`. A later run needs the same.
     order: Option<&'static str>,
     /// Where it continues after the current item. Null at its start, and after an item that is known to be the last.
     pub cursor: Value,
@@ -93,7 +93,7 @@ impl<'a> Position<'a> {
             self.finish_item(level)?;
             if self.cursor.is_null() {
                 self.finish(level).await?;
-                level.check_size(&self.name, &Value::Null)?;
+                level.check_size(&self.name, &Value::Null)?; // no cursor is left to add to the record's size
             }
         }
         if self.open.is_none() {
@@ -113,8 +113,7 @@ impl<'a> Position<'a> {
 
     pub(super) fn enter(&mut self, level: Level<'_>, item: Value, cursor: Value) {
         level.with_scope(|scope| {
-            // An earlier run may have stored checkpoints inside this item. They are taken up even if this run uses
-            // none.
+            // An earlier run may have stored checkpoints inside this item. `of_item` takes them up even if unused.
             if scope.inner.contains_key(&self.name) {
                 scope.of_item(&self.name, &item, &level.checkpoints.warnings);
             }
@@ -159,7 +158,7 @@ impl<'a> Position<'a> {
                     scope.states.insert(name.to_owned(), first);
                 }
             }
-            // Python or the store may spell a key in another way, such as a UUID.
+            // `inner` has the begun items. Python or the store may spell a key, such as a UUID, otherwise than `K`.
             for begun in scope.inner.get_mut(name).into_iter().flatten() {
                 if let Ok(Ok(item)) = from_value::<K>(begun.item.clone()).map(|key| to_value(&key)) {
                     begun.item = item;
