@@ -31,10 +31,7 @@ pub fn is_off(url: Option<&str>) -> bool {
 pub struct Store(Arc<dyn Backend>);
 
 impl Store {
-    /// The store at a URL.
-    ///
-    /// # Errors
-    /// When the URL is invalid, or this build does not support it.
+    /// The store at a URL. Fails if the URL is invalid, or this build does not support it.
     pub fn new(url: &str) -> Result<Self, Error> {
         #[cfg(feature = "redis")]
         if celeriac_redis_client::serves(url) {
@@ -77,10 +74,7 @@ impl Store {
         }
     }
 
-    /// A store for a test, which shares nothing with others and follows tokio's clock.
-    ///
-    /// # Errors
-    /// When this build has no SQLite.
+    /// A store for a test, which shares nothing with others and follows tokio's clock. Fails without SQLite.
     pub fn in_memory() -> Result<Self, Error> {
         cfg_select! {
             feature = "sqlite" => Ok(Store(Arc::new(sqlite::InMemory::new()?))),
@@ -102,7 +96,6 @@ impl Store {
         }
     }
 
-    /// Reads its state.
     pub async fn list(&self, query: Query) -> Result<Listing, Error> {
         self.0.list(query).await
     }

@@ -71,7 +71,7 @@ impl FromStr for PostgresTransport {
             return Err(fail("its scheme is not postgresql".to_owned()));
         }
         let mut address = Address::read(&url, &BROKER_OPTIONS).map_err(fail)?;
-        address.watch_host().map_err(fail)?;
+        address.watch_host().map_err(fail)?; // sets TCP's keepalives, to detect a dead host
         for setting in &address.ignored {
             tracing::warn!("The broker {display_url} ignores {setting}");
         }

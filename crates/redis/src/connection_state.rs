@@ -95,7 +95,6 @@ pub(crate) struct ConnectionState {
     /// For a worker, a value that changes when Redis loses all its data (`owner/vanished.rs`).
     pub epoch: Option<String>,
     phase: watch::Sender<Phase>,
-    /// Held while this connection registers as an owner.
     registration: tokio::sync::Mutex<()>,
     /// Heartbeat and reaper.
     owner_tasks: Mutex<Vec<JoinHandle<()>>>,

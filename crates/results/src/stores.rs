@@ -115,7 +115,6 @@ const STORES: &[Entry] = &[
 struct Entry {
     /// The beginnings of its URLs, for error messages.
     urls: &'static [&'static str],
-    /// Whether a URL belongs to this store.
     accepts: fn(&str) -> bool,
     open: fn(Source<'_>) -> Result<Arc<dyn ResultStore>, Error>,
 }
@@ -123,7 +122,6 @@ struct Entry {
 struct Source<'a> {
     url: &'a str,
     settings: Settings,
-    /// The connection that publishes messages, if there is a broker.
     publisher: Option<Arc<PublisherConnection>>,
 }
 

@@ -41,7 +41,7 @@ class Watcher:
 
     @classmethod
     def of(cls: type[W], backend: Any) -> W:
-        return shared((backend.app, address(backend)), lambda: cls(backend))
+        return shared((backend.app, address(backend)), lambda: cls(backend))  # one for each key in a process
 
     def add(self, task_id: str, receiver: Receiver) -> None:
         """The receiver is called at most once, on any thread."""
@@ -84,7 +84,7 @@ class Watcher:
         try:
             meta = dict(load(argument))
             if meta["status"] in states.READY_STATES and meta.get("children"):
-                with unsubscribed(self.app.backend):
+                with unsubscribed(self.app.backend):  # a new `AsyncResult` would subscribe to its result
                     meta["children"] = [detach(result_from_tuple(child, self.app)) for child in meta["children"]]
             return meta
         except Exception as error:

@@ -27,13 +27,13 @@ class Answers:
         self.app = app
 
     def attach(self, link: Link) -> None:
-        """Registers the methods by name. They return a single value in a list, because a text stands for an error."""
+        """Registers the methods; `slow` ones run in threads. A single value goes in a list, since text is an error."""
         link.answers.update(decode=self.decode, encode=self.encode, is_resumable=self.is_resumable)
         slow: tuple[Callable[..., Any], ...] = (self.result, self.send, self.resend, self.abort)
         link.slow_answers.update({answer.__name__: partial(with_fresh_database, answer) for answer in slow})
 
     def decode(self, message: list[Any]) -> Any:
-        return as_json(load(self.app.conf, *message))
+        return as_json(load(self.app.conf, *message))  # `message` is the body, its content type and its encoding
 
     def encode(self, body: bytes) -> Any:
         return encoded(json.loads(body), self.app.conf.task_serializer)
@@ -79,6 +79,7 @@ class Answers:
         self.apply_async(*call, {**options, **route, "headers": {"celeriac_retry_of": task_id}})
 
     def abort(self, task_id: str) -> None:
+        # Celery's `AbortableTask` looks for this state.
         self.app.backend.store_result(task_id, result=None, state="ABORTED", traceback=None)
 
     def stored_call(self, meta: dict[str, Any]) -> tuple[str, Any, Any] | None:

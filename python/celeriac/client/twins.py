@@ -27,7 +27,7 @@ DEFAULTS = {
 
 
 def twin_of(task: Any, notes: Notes) -> str:
-    """The task's options, limits and retried exceptions as JSON, without what is empty or has its default."""
+    """The options, limits and retried exceptions as JSON, unless empty or default. `notes` gets what is left out."""
     facts = {**task_facts(task, notes=[]), **retry_facts(task, notes)}
     defaults = {**DEFAULTS, **{name: task.app.conf[setting] for name, setting in SETTINGS.items()}}
     parts = {
@@ -74,7 +74,7 @@ def class_names(task: Any, option: str) -> list[str]:
 
 def without_unused_defaults(limits: dict[str, Any]) -> dict[str, Any]:
     """Drops the defaults of the task's parameters that no key of a limit names as `{name}`: they may be secret."""
-    values = limits["values"]
+    values = limits["values"]  # the options for limits; `defaults` are those of the function's parameters
     uses_all = values.get("unique") and "unique_key" not in values  # all arguments then form the key
     defaults = {name: value for name, value in limits["defaults"].items() if uses_all or f"{{{name}" in str(values)}
     return {**limits, "defaults": defaults}

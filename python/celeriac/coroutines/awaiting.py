@@ -89,9 +89,9 @@ def install(task: Any, awaits_all: bool) -> None:
     follow_tracer(task.request_stack)  # `task.request` then works in the coroutine's thread too
     database.import_asgiref()
     if asgiref := sys.modules.get("asgiref.sync"):
-        soft_limits.pass_asgiref(asgiref.SyncToAsync)
+        soft_limits.pass_asgiref(asgiref.SyncToAsync)  # `sync_to_async` then passes a soft time limit on
     database.bound_of(task.app)  # an invalid `celeriac_django_connections` stops the start
-    callers.follow_errbacks()
+    callers.follow_errbacks()  # lets `is_called_by_celery` recognize Celery's call of an errback
     if calls and not is_wrapped(calls[0]):
         task.__class__.__call__ = AwaitingMethod.around(as_function(getattr_static(task.__class__, "__call__")))
     has_run = task.celeriac_awaited_by == APP and has_own_run(task)
@@ -99,7 +99,7 @@ def install(task: Any, awaits_all: bool) -> None:
     if has_run and not calls and not isinstance(task.run, Awaiting):
         task.run = Awaiting.around(task.run, task)
     if task.celeriac_awaited_by == WORKER and calls:
-        retries.follow_retries(task)
+        retries.follow_retries(task)  # `autoretry_for` then works under an `async def __call__`
 
 
 def as_function(method: Any) -> Any:
@@ -163,7 +163,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
     """Runs the awaitable to its end, on the pool's loop if one of `WAITERS` takes it, or else on this thread's."""
     call = Call(task, awaitable)
     try:
-        database.prepare(task, call)
+        database.prepare(task, call)  # lends this thread's Django connections to the coroutine, until `finish`
         for wait_for in () if CURRENT.get(None) else WAITERS:  # a call within a coroutine stays in this thread
             if wait_for(call):
                 break
@@ -175,4 +175,4 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
         if call.loan is not None:
             call.loan.detach()
         database.finish(call)
-        call.leave()
+        call.leave()  # drops the outcome, since background tasks may keep `call` alive

@@ -51,7 +51,7 @@ class Wrapper(partial):  # type: ignore[type-arg]
 def awaited_by(task: Any) -> str | None:
     """Who awaits the task's coroutine, if the app has said so."""
     name, value = f"{task.name}: awaited_by", getattr(task, "awaited_by", None)
-    if value is None and not task.name.startswith("celery."):
+    if value is None and not task.name.startswith("celery."):  # the setting does not apply to Celery's built-in tasks
         name, value = "celeriac_awaited_by", own_setting(task.app, "celeriac_awaited_by")
     if value not in (None, WORKER, APP):
         raise ImproperlyConfigured(f'{name} must be "worker" or "app", not {value!r}')
@@ -92,7 +92,7 @@ def is_apps_wrapper(layer: Any) -> bool:
 
 
 def module_of(function: Any) -> str:
-    """`functools.wraps` replaces its `__module__`."""
+    """The module that defines it. Its `__module__` may differ, because `functools.wraps` replaces that."""
     return str(getattr(function, "__globals__", {}).get("__name__"))
 
 

@@ -69,7 +69,7 @@ def reuse() -> tuple[Loop, Origin] | None:
         if not loop.is_running() and (entry := _idle.pop(loop, None)):
             if not loop.is_closed():
                 return loop, entry.origin
-            database.forget(loop)
+            database.forget(loop)  # ends its threads for `sync_to_async`
     return None
 
 

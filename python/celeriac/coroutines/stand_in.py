@@ -76,13 +76,14 @@ class StandIn:
         self.thread = threading.Thread(target=self.run, name="EventLoop", daemon=True)
         self.pause = 0 if asgiref_needs_running_loop() else PAUSE
         self.has_loop, self.is_recalled = threading.Event(), threading.Event()
-        self.was_signalled = job_signals.is_signalled()
+        self.was_signalled = job_signals.is_signalled()  # an earlier signal cancels no query of this function
 
     def run(self) -> None:
         if self.is_recalled.wait(self.pause):
             return
         self.call.loop_thread = threading.get_ident()
         try:
+            # Borrows the owner's thread-local values, except those with connections (`thread_bound`).
             with self.loan.taken(database.thread_bound()), known_to_asgiref_as(self.owner):
                 self.loop.call_soon(self.has_loop.set)
                 self.loop.call_soon(self.watch_for_signal)

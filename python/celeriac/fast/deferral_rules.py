@@ -28,7 +28,7 @@ SIGNALS = (signals.task_success, signals.task_postrun)
 class Rules:
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
         self.backend, self.path, self.page = backend, path, page
-        self.defers_late_results = policy.of(backend.app).is_adaptive
+        self.defers_late_results = policy.of(backend.app).is_adaptive  # only adaptive delivery takes that risk
         #: A copy of the signals' receivers, which shows when `app_has_receivers` is out of date.
         self.receivers: Any = None
         self.app_has_receivers = True
@@ -52,7 +52,7 @@ class Rules:
         )
 
     def may_be_read_next(self, task: Any) -> bool:
-        """Whether code of the app runs between the result and the end of the task."""
+        """Whether code of the app runs between the result and the task's end, or Sentry may record the write."""
         if (receivers := (SIGNALS[0].receivers, SIGNALS[1].receivers)) != self.receivers:
             self.receivers = tuple(map(list, receivers))
             self.app_has_receivers = any(map(has_receivers_of_app, SIGNALS))

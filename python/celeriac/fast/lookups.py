@@ -28,7 +28,7 @@ def install(app: Any, path: FastPath) -> None:
     require_stock(cached_property, "__get__")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
-    path.bypasses(base, "datetime", "to_utc")
+    path.bypasses(base, "datetime", "to_utc")  # `path.runs()` turns false if the app patches these later
     attributes = vars(Context)
     usual_names = HEADERS.union(attributes)
 
@@ -56,6 +56,7 @@ def install(app: Any, path: FastPath) -> None:
 
     def backend(self: Any) -> Any:
         """Returns this thread's backend if it exists. Celery evaluates its property `_backend` twice for that."""
+        # A subclass may replace `_backend`, and `_backend_cache` has a backend that all threads share.
         is_per_thread = type(self)._backend is celerys_backend and self._backend_cache is None
         found = getattr(self._local, "backend", None) if is_per_thread else None
         return original_backend(self) if found is None else found

@@ -11,7 +11,7 @@ from ..compat.patch import require_stock
 from .path import FastPath
 
 NUMBERS = frozenset((int, float, bool, type(None)))
-SMALL = 2**64
+SMALL = 2**64  # an integer below this is short, so its digits need not count against the room
 BRACKETS: dict[type, tuple[str, str]] = {dict: ("{", "}"), list: ("[", "]"), tuple: ("(", ")")}
 
 
@@ -22,7 +22,7 @@ class NotPlain(Exception):
 def install(app: Any, path: FastPath) -> None:
     require_stock(trace, "build_tracer", "fast_trace_task", "saferepr")
     require_stock(amqp, "saferepr")
-    path.bypasses(celerys, "_saferepr", "reprstream")
+    path.bypasses(celerys, "_saferepr", "reprstream")  # `path.runs()` turns false if the app patches these
     original = trace.saferepr
 
     def saferepr(o: Any, maxlen: int | None = None, maxlevels: int = 3, seen: Any = None) -> Any:

@@ -1,7 +1,8 @@
 """Has RabbitMQ confirm what tasks send, without a round trip for each message.
 
 A task's *end* is what it stores and sends after its function returns; its `Ending` keeps failed writes (`ending.py`).
-A message without a confirm is kept there and sent again. A task waits for all its confirms at once:
+A message without a confirm is kept there and sent again. `is_writing` is true within the end, and `is_repeated` during
+such a later attempt. A task waits for all its confirms at once:
 
 | the message | its task waits |
 |---|---|
@@ -114,7 +115,7 @@ class Confirms:
             self.pending[tag] = end, arguments
             self.schedule_wait(end, is_routine=was_trusted and end.is_writing)
         else:
-            sends.note(is_confirmed=False)
+            sends.note(is_confirmed=False)  # a redelivery then runs the task again
         return answer
 
     def prepare(self, end: Ending | None) -> None:
@@ -155,7 +156,7 @@ class Confirms:
                         self.read_while(is_due, end)
                     except Exception as error:
                         self.lose_all(error)
-                        self.connection.collect()
+                        self.connection.collect()  # kombu drops the socket without a handshake
                     continue
             time.sleep(0.001)
         if is_due():

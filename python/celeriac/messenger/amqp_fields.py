@@ -22,9 +22,9 @@ def is_amqp(conf: Any, url: Any) -> bool:
 
 def read(data: bytes) -> Any:
     """Decodes a header that is no plain JSON value. The messenger writes it as `{"__type__": …, "__value__": …}`."""
-    with suppress(Exception):  # the headers of protocol 1 come from the body
+    with suppress(Exception):  # any other form is kombu's JSON: protocol 1 has its headers in the body
         kind, text = json.loads(data).values()
-        if kind == "base64":
+        if kind == "base64":  # text that is not valid UTF-8, which py-amqp decodes in this way
             return b64decode(text).decode(errors="surrogatepass")
         if kind == "datetime":
             return datetime.fromisoformat(text)
@@ -40,6 +40,7 @@ def written(value: Any) -> Any:
     if isinstance(value, (list, tuple)):
         return list(map(written, value))
     if isinstance(value, datetime):
+        # AMQP's timestamps have whole seconds in UTC.
         return {"__type__": "datetime", "__value__": datetime(*value.utctimetuple()[:6]).isoformat()}
     if isinstance(value, Decimal):
         return {"__type__": "decimal", "__value__": f"{value:f}"}

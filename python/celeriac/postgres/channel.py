@@ -81,7 +81,7 @@ class Channel(base.StdChannel):
         if not passive:
             declaration = Queue(load.queue, bool(durable), bool(auto_delete or exclusive), arguments or {})
             self.broker.topology.declare_queue(declaration, later=is_collecting())
-        elif not load.counts:
+        elif not load.counts:  # they are empty if the queue does not exist
             raise NotFound(f"no queue {queue}")
         return load
 
@@ -129,7 +129,7 @@ class Channel(base.StdChannel):
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         poller = self.broker.poller
         self.window.prefetch_count = prefetch_count or 0
-        poller.hurry()
+        poller.hurry()  # wakes the thread if the new count makes a poll due
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], Any], consumer_tag: str, **_: Any
@@ -150,7 +150,7 @@ class Channel(base.StdChannel):
             # This queue of remote control outlasts a killed worker, whose successor must not obey an old `shutdown`.
             broker.topology.purge(queue)
         consumer_tag = consumer_tag or f"consumer-{subscription.session}"
-        with broker.poller.turn():
+        with broker.poller.turn():  # locks the owner, and afterwards starts or wakes the thread
             broker.owner.subscribe(subscription)
             self.subscriptions[consumer_tag] = subscription
         return consumer_tag
@@ -163,7 +163,7 @@ class Channel(base.StdChannel):
         with broker.server.lock:
             with suppress(ValueError):  # the server has refused it, or the process is ending
                 broker.owner.subscriptions.remove(subscription)
-            unseen = list(iter(subscription.take, None))
+            unseen = list(iter(subscription.take, None))  # the deliveries that still wait for the callback
             for delivery in unseen:
                 self.window.unsettled.pop(delivery.tag, None)
             with suppress(Lost, Refused):
@@ -204,7 +204,7 @@ class Channel(base.StdChannel):
             self.basic_cancel(tag)
         with suppress(Lost, Refused):
             broker.end(list(self.window.unsettled.values()), End.REQUEUED)
-            if broker.owner.ended:
+            if broker.owner.ended:  # settlements that the server has yet to confirm
                 broker.poller.settle(self.window)
         self.connection.channels.discard(self)
         self.connection = None
@@ -220,7 +220,7 @@ class Channel(base.StdChannel):
         deliveries = [delivery for tag in tags if (delivery := self.window.unsettled.pop(tag, None))]
         if self.closed and not all(map(broker.owner.holds, deliveries)):
             raise Lost("The channel is closed, and its messages are back in their queues")
-        broker.end(deliveries, end)
+        broker.end(deliveries, end)  # only records the settlements; the next poll sends them
         if any(delivery.id is not None for delivery in deliveries):  # a transient message has no id and no row
             broker.poller.settle(self.window)
         broker.poller.hurry()
@@ -231,7 +231,7 @@ class Channel(base.StdChannel):
         fields = row.read(delivery.envelope, delivery.added_headers, delivery.is_redelivered)
         headers = fields["headers"]
         # The server marks a revoked task by an added header. Celery's worker discards it if its id is in `revoked`.
-        is_flagged = headers.pop(REVOKED_HEADER, None) and delivery.added_headers
+        is_flagged = headers.pop(REVOKED_HEADER, None) and delivery.added_headers  # else the sender has set it
         if is_flagged and "celery.worker.consumer" in sys.modules:
             task_id = headers.get("id") or fields.get("properties", {}).get("correlation_id")
             sys.modules["celery.worker.state"].revoked.add(task_id)

@@ -42,7 +42,7 @@ class Link:
         self.host = ":".join(filter(None, map(parameters.get, ("host", "port")))) or "the server"
         #: The server's process, unless a pooler hides it.
         self.process: int | None = None
-        self.server_started = 0.0
+        self.server_started = 0.0  # `primary.connect` sets it, so that the probe recognizes a restart
         #: The probe, which `primary.connect` sets: whether the server answers others, but runs no call of this link.
         self.is_forgotten: Callable[[Link], bool] = lambda _: False
         try:
@@ -51,7 +51,7 @@ class Link:
             raise Lost(str(failure)) from None
 
     def log_in(self, parameters: Mapping[str, str], deadline: float) -> None:
-        def await_login(writes: bool) -> None:
+        def await_login(writes: bool) -> None:  # with `writes`, the driver also waits to send
             if not self.wait(deadline - monotonic(), writes):
                 raise Lost(f"{self.host} has not answered for {self.address.connect_timeout:g} s")
 
@@ -108,7 +108,7 @@ class Link:
             return Lost(f"Lost the broker {self.address}: {failure}")
         if code == "42501":  # insufficient privilege
             return self.address.refusal(f"{failure}; {MIGRATE}")
-        if code.startswith("22") or (code.startswith("54") and failure.file not in SERVER_LIMITS):
+        if code.startswith("22") or (code.startswith("54") and failure.file not in SERVER_LIMITS):  # 22 is bad data
             return ChannelError(f"The broker {self.address} does not accept this: {failure}")  # type: ignore[no-any-return]
         return Lost(f"The broker {self.address} has failed: {failure}")
 

@@ -32,7 +32,7 @@ class HostOfUrl(str):
 
 def for_amqp(given: Mapping[str, Any], host: str) -> dict[str, Any]:
     options = dict(given)
-    if options.get("context"):
+    if options.get("context"):  # py-amqp builds an `SSLContext` from this dict
         options["context"] = {"check_hostname": True, **options["context"]}
         checks_name = options["context"]["check_hostname"]
     else:

@@ -24,6 +24,7 @@ def misspelled(app: Any) -> Iterator[str]:
     for key in sorted(key for key in app.conf if isinstance(key, str)):
         if warning := about_setting(key, prefix):
             yield warning
+    # `typos` finds near misses of Celery's own settings.
     yield from (f"{key} has no effect; did you mean {meant}?" for key, meant in typos(app.conf))
     for key in sorted(os.environ):
         if (meant := nearest(key.lower(), (*ALL, *OPTIONS), CLOSE)) and meant.upper() != key:

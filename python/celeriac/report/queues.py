@@ -47,6 +47,7 @@ def queue_facts(app: Any, notes: Notes) -> dict[str, Any]:
 
 def described(queue: Queue, notes: Notes) -> dict[str, Any]:
     of = f"queue {queue.name}: "
+    # `simple` turns collections, paths and times into lists, text and seconds. `of` begins each warning.
     facts = normalised(simple(queue.as_dict(recurse=True)), READERS, notes, of)
     if isinstance(facts["queue_arguments"], dict):
         facts["queue_arguments"] = normalised(facts["queue_arguments"], {"x-max-priority": PRIORITY}, notes, of)

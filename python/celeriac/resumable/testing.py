@@ -23,7 +23,7 @@ def run_interrupted(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
     if not getattr(task, "celeriac_resumable", False):
         raise CheckpointError(f"{task.name} needs resumable=True")
     worker = Interrupter({"args": args, "kwargs": kwargs})
-    token = EAGER.set(worker.perform)
+    token = EAGER.set(worker.perform)  # eager calls of resumable tasks then run through `perform`
     try:
         while True:
             worker.has_stopped = False
@@ -60,14 +60,14 @@ class Interrupter(Store):
             self.is_running = False
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
-        return HANDOVER
+        return HANDOVER  # the run asks at a checkpoint whether it should stop
 
     def report(self, text: str) -> None:
         """The run has logged it, and a test has no monitor."""
 
     def outcome(self, stop: str) -> Any:
         self.has_stopped = True
-        return Ignore()
+        return Ignore()  # what the stopped run raises to Celery's tracer
 
     def read(self, task_id: str) -> tuple[Record | None, bool]:
         return self.record, False  # the call has not ended

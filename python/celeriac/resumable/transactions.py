@@ -36,10 +36,11 @@ class Transactions:
     @contextmanager
     def followed(self) -> Iterator[None]:
         self.listen()
-        token = CURRENT.set(self)
+        token = CURRENT.set(self)  # the hooks of SQLAlchemy then fill `owners`
         try:
             # A direct call notes no writes of its own: they count for the task that makes the call.
             noting = nullcontext() if self.has_caller else noted_by(self.uncommitted)
+            # `following_loads` notices when the task uses an older session to load rows.
             with noting, sqlalchemy_hooks.following_loads(self.outer_sessions):
                 yield
         finally:
@@ -62,7 +63,7 @@ class Transactions:
         """Ends a loop's item. Returns true if a transaction is in use, so that the caller must ask `has_open`."""
         if self.owners:
             return True
-        if self.uncommitted.uncovered:
+        if self.uncommitted.uncovered:  # writes that no step or item has covered yet
             self.uncommitted.cover(is_alone=True)
         return False
 

@@ -15,7 +15,7 @@ from .blueprint import Missing
 class Pool:
     """`worker.pool` (`celery/concurrency/base.py`)."""
 
-    apply_async, terminate_job, _pool = Missing(), Missing(), Missing()
+    apply_async, terminate_job, _pool = Missing(), Missing(), Missing()  # any use of a `Missing` raises an error
 
     def __init__(self, worker: Any) -> None:
         self.app = worker.app

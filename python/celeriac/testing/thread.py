@@ -64,7 +64,7 @@ def running(
         while not worker.is_ready.wait(0.05):
             if not thread.is_alive():
                 raise RuntimeError(f"celeriac's worker did not start: {worker.failure or 'see its log and stderr'}")
-        _set_task_join_will_block(False)
+        _set_task_join_will_block(False)  # a starting pool may have forbidden `result.get()` in this process
         yield worker
 
 
@@ -77,7 +77,7 @@ def tracing(worker: Any) -> Iterator[None]:
         # A suite may forbid `socket.socket`, which Celery's worker does not need for a broker in memory.
         for module in filter(None, (hub, sys.modules.get("celeriac.resumable.workers"))):
             _shared.enter_context(patch.object(module, "socket", _socket, create=True))
-        for undo in (memory.forget_tasks, gc.unfreeze):  # the pool prefork freezes the collector
+        for undo in (memory.forget_tasks, gc.unfreeze):  # so no message reaches a later test; prefork freezes `gc`
             _shared.callback(undo)
     WORKERS.append(worker)
     trace._localized[:] = tracer_state(worker)

@@ -134,7 +134,7 @@ impl State {
                 Some(consumer) => drop(consumer.send(delivered)),
                 // The consumer is cancelled. The message is requeued, or a later `multiple` ack would delete it.
                 None if channel.acknowledges && channel.closed.get().is_none() => {
-                    self.send(frame.channel, &method::requeue(delivered.tag, false));
+                    self.send(frame.channel, &method::requeue(delivered.tag, /* multiple */ false));
                 }
                 None => {}
             },
@@ -179,7 +179,7 @@ impl State {
                 let (code, text) = read_close(&mut input)?;
                 let error =
                     code.map_or_else(|| Error::Lost(text.clone()), |code| refusal(code, text.clone()));
-                // If both sides close it at once, the number stays in use until the broker's answer.
+                // `set` fails if this side is closing it too. The number then stays in use until the broker's answer.
                 if channel.closed.set(error.clone()).is_ok() {
                     (channel.report)(Notice::Closed(error, text));
                     self.channels.remove(&number);

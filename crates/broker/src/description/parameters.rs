@@ -117,12 +117,10 @@ impl Parameters {
         }
     }
 
-    /// Reports that an option has no effect.
     pub fn report(&mut self, name: &str) {
         self.unsupported.push(format!("broker_transport_options: {name} has no effect on {}", self.title));
     }
 
-    /// The URL with all parameters.
     pub fn url(&self) -> String {
         let replaces_query = !self.pairs.is_empty() && !self.keeps_own;
         let rest = self.after_scheme.as_str();

@@ -78,8 +78,7 @@ impl State {
         }
     }
 
-    /// Deletes an auto-delete queue that has lost its last consumer, or starts the time after which an unused
-    /// queue expires.
+    /// Deletes an auto-delete queue that has lost its last consumer, or starts the expiry timer of any other.
     fn consumer_removed(&mut self, name: &str) {
         let Some(queue) = self.queues.get_mut(name).filter(|queue| queue.consumers.is_empty()) else {
             return;
@@ -92,7 +91,6 @@ impl State {
         }
     }
 
-    /// The limit as this broker applies it.
     pub(super) fn effective_prefetch(&self, prefetch: Prefetch) -> Prefetch {
         match prefetch {
             Prefetch::Session(count) if self.counts_by_queue => Prefetch::Queue(count),
@@ -175,10 +173,10 @@ impl State {
         }
     }
 
-    /// Delivers the messages of a queue to consumers with free slots, in turn.
+    /// Delivers the messages of a queue to consumers with free places, in turn.
     pub(super) fn dispatch(&mut self, name: &Arc<str>) {
         let Some(queue) = self.queues.get_mut(name) else { return };
-        // How many consumers in a row had no free slot.
+        // How many consumers in a row had no free place.
         let mut passed = 0;
         while passed < queue.consumers.len() && queue.len() > 0 {
             queue.consumers.rotate_left(1);

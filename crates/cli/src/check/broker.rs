@@ -53,7 +53,7 @@ impl Role {
 
 /// An address that the worker could use.
 enum Opened {
-    /// A file or memory, so there is no server to connect to.
+    /// A file or memory (`Check::Unreachable`), so there is no server to connect to.
     Local,
     Connected(Arc<dyn Connection>),
     Postgres(Box<postgres::Server>),
@@ -85,7 +85,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                         if role.uses.iter().any(|usage| usage.subject == uses::SENDING) {
                             postgres::examine_sending(process, &mut about).await;
                         }
-                        findings.lacks_schema |= !is_ready;
+                        findings.lacks_schema |= !is_ready; // later checks then do not connect
                     }
                 }
                 Ok(Opened::Connected(connection)) => {

@@ -101,7 +101,7 @@ pub async fn examine_sending(process: &AppProcess, about: &mut About<'_>) {
             .advise("Retries, workflows and the app's own calls connect through the app's driver."),
     }
     match process.ask::<Option<bool>>("shares_database", Map::new()).await {
-        Ok(None) => {}
+        Ok(None) => {} // the app does not require sending in transactions
         Ok(Some(true)) => about.ok("transactions", "Django's database is the broker's"),
         Ok(Some(false)) => about
             .error("transactions", "Django's database default is not the broker's, so delay_on_commit fails")

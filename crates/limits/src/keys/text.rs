@@ -95,6 +95,7 @@ impl Key {
     }
 
     fn scalar(&mut self, value: &Value) -> io::Result<()> {
+        // A verbatim value is one that only Python has, kept as its JSON text.
         if let Some(json) = value.as_verbatim() {
             return write!(self, "json({json})");
         }

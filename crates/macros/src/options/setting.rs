@@ -111,7 +111,7 @@ impl Setting {
         })
     }
 
-    /// A constant of a primitive type, or else the literal.
+    /// Generates the constant with the primitive type `ty`, or else the literal, whose error counts only then.
     fn or_constant(
         &self,
         ty: &TokenStream,
@@ -131,7 +131,7 @@ impl Setting {
         Some(quote!({ const __VALUE: &::core::primitive::str = #value; const _: () = #assert; __VALUE }))
     }
 
-    /// A `Duration`.
+    /// Generates a `Duration`, from literal seconds or from a constant.
     fn time(&self) -> syn::Result<TokenStream> {
         let Some(value) = self.constant() else { return self.seconds().map(duration) };
         Ok(quote_spanned!(value.span()=> ::celeriac::__private::time(const { #value })))

@@ -13,7 +13,6 @@ const RETENTION: f64 = 8.0 * 86_400.0;
 /// The most gaps, and the most changes.
 const MAX_ROWS: u32 = 20_000;
 
-/// Sums over a time.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Totals {
     pub succeeded: i64,
@@ -94,8 +93,8 @@ pub(crate) fn totals(db: &Connection, first: i64, minutes: i64, count: usize) ->
     Ok(periods)
 }
 
-/// Notes that all events up to now have arrived, and a gap if that was last true more than `tolerance` seconds ago.
-/// Returns whether there was one.
+/// Notes that all events up to now have arrived, and a gap (start, end) if that was last true more than `tolerance`
+/// seconds ago. Returns whether there was one.
 pub(crate) fn complete(db: &Connection, now: f64, tolerance: f64) -> Result<bool> {
     let sql = "INSERT INTO gap SELECT complete_until, ?1 FROM monitor WHERE complete_until < ?1 - ?2";
     let gaps = db.prepare_cached(sql)?.execute([now, tolerance])?;
@@ -125,7 +124,7 @@ pub(super) fn complete_since(db: &Connection, now: f64) -> Result<f64> {
 pub(crate) struct Change {
     pub at: f64,
     pub worker: String,
-    /// One of the constants here.
+    /// `JOINED`, `LEFT` or `LOST`.
     pub kind: String,
     /// Tells processes with one name apart.
     pub process: Option<i64>,

@@ -9,6 +9,7 @@ use super::Admin;
 use crate::link::column;
 
 /// The columns are the version, the encoding, the use of TLS, and the three fields of [`Facts`] from `switched_off` on.
+/// A standby's feedback shows as its `backend_xmin` or as the `xmin` of its slot. Logical replication needs none.
 const SETTINGS: &str = "
     SELECT current_setting('server_version'), current_setting('server_encoding'),
         (SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()),
@@ -34,8 +35,8 @@ const CONNECTION_LIMIT: &str = "
     ) AS limits (name, most, used, reserved) ORDER BY most - used - reserved LIMIT 1";
 
 /// Finds the oldest [`Holder`]. A transaction that writes to another database counts too, because it holds back every
-/// snapshot in this one. Such snapshots have the same age as that transaction, so the column `place` sorts the
-/// transaction first. Vacuums are left out, since they keep no dead rows.
+/// snapshot in this one. Such snapshots have the same age as that transaction, so the column `place` sorts
+/// transactions (1) before slots (2) and snapshots (3). Vacuums are left out, since they keep no dead rows.
 const OLDEST_HOLDER: &str = "
     SELECT name, transactions, extract(epoch FROM clock_timestamp() - since)::float8 FROM (
         SELECT format('the prepared transaction %L of the role %s', gid, owner), age(transaction), prepared, 1 FROM pg_prepared_xacts
@@ -50,7 +51,6 @@ const OLDEST_HOLDER: &str = "
         WHERE pid <> pg_backend_pid() AND usesysid IS NOT NULL AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
     ) AS holders (name, transactions, since, place) WHERE transactions > 0 ORDER BY transactions DESC, place, since LIMIT 1";
 
-/// A server and a connection to it.
 #[derive(Debug)]
 pub struct Facts {
     /// As the server spells it.
@@ -95,7 +95,6 @@ pub struct Holder {
 }
 
 impl Admin {
-    /// The server's version and settings.
     pub async fn facts(&self) -> Result<Facts, Error> {
         let (row, address) = (self.row(SETTINGS, &[]).await?, &self.target.address);
         let trusts_system = address.text("sslrootcert") == Some("system");

@@ -122,6 +122,7 @@ impl Carried {
     /// The id of each row, with how to settle it; `None` while its task still runs. `now` has the current server's
     /// marks. Without `keeps_running`, the rows of running tasks are requeued.
     pub(super) fn ends(&self, now: &Marks, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
+        // These lists have the tags of deliveries. The tasks of `held` still run.
         let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
         // `provisional` tasks have ended, but must run again if a failover may have lost what they wrote.
         if self.marks.is_replicated || self.marks.timeline == now.timeline {

@@ -259,7 +259,7 @@ impl Child {
     /// # Errors
     /// [`HostError::Busy`] when the socket is full.
     pub fn cancel(&self, tokens: &[u64], how: Cancel<'_>) -> Result<(), HostError> {
-        // Each token takes up to 9 bytes.
+        // Each token takes up to 9 bytes, so 16 leaves room for the rest of the packet.
         tokens.chunks(PACKET / 16).try_for_each(|tokens| self.cancel_some(tokens, how))
     }
 
@@ -279,6 +279,7 @@ impl Child {
 
     /// Sends as many jobs as fit into one packet, and returns their number.
     pub(crate) fn send_packet(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
+        // `beside` has the bodies that travel outside the packet, each in a memfd whose descriptor goes with it.
         let (mut size, mut frames, mut beside) = (OVERHEAD, Vec::new(), Vec::new());
         for job in jobs {
             let frame = match job.frame() {

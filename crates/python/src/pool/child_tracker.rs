@@ -38,9 +38,10 @@ impl ChildTracker {
             }
             Received::Bye(_) => {
                 state.take_back(id);
-                state.scheduler.says_goodbye(id);
+                state.scheduler.says_goodbye(id); // the child exits, so it gets no more jobs
             }
-            // The child waits with this early task until its acknowledgement is sent, and is then told to continue.
+            // A child that runs one job at a time waits with this early task until its acknowledgement is sent, and is
+            // then told to continue. A short job in a burst does not wait (`may_await_ack`).
             Received::Began { token, .. } if !self.kind.is_shared() => {
                 state.started(id, token, /* at_once */ true);
                 if !state.scheduler.may_await_ack(id, token) {
@@ -171,6 +172,7 @@ impl ChildTracker {
             let is_last = state.scheduler.assigned(id).nth(1).is_none();
             state.started(id, token, is_last);
         }
+        // The answer is dropped if the child does not have the job, or if it only reflects a cold shutdown.
         if !state.scheduler.finished(id, token, Some(run), Instant::now())
             || self.cancellation.ignores(state, &answer)
         {
@@ -210,6 +212,7 @@ impl ChildTracker {
     }
 
     fn settle_written(&self, mut held: HeldRequest, answer: Answer) {
+        // `why` says what has kept the task from finishing, such as a revoke or a hard limit.
         match self.interrupts.interrupted(&held, &answer).or_else(|| Unfinished::of(&answer)) {
             Some(why) => {
                 if let Unfinished::Revoked(revocation) = &why {

@@ -92,7 +92,7 @@ impl Candidate for RedisCandidate {
                 self.has_rows.store(!content.is_empty(), Relaxed);
                 Attempt::Taken(rows(content))
             }
-            Value::Int(1) => Attempt::Next,
+            Value::Int(1) => Attempt::Next, // another holds the ledger, and this candidate is next in line
             _ => Attempt::Queued,
         })
     }

@@ -80,7 +80,7 @@ pub(super) struct Line {
     is_denied: bool,
 }
 
-/// The session's state at one list. A queue has a list for each `step` of priority.
+/// The session's place in line at one list, unrelated to prefetching. A queue has a list for each `step` of priority.
 struct Place {
     queue: ConsumedQueue,
     step: usize,
@@ -224,8 +224,8 @@ impl Line {
         let (waits, limit) = (self.waits(), if everywhere { most } else { turns });
         let free = if self.is_denied { 0 } else { limit.saturating_sub(waits) };
         let is_due = |place: &&mut Place| {
-            let is_starved = everywhere || place.turn.is_some();
-            is_starved && place.wait.is_none() && place.not_before <= now && has_room(&place.queue)
+            let may_wait = everywhere || place.turn.is_some();
+            may_wait && place.wait.is_none() && place.not_before <= now && has_room(&place.queue)
         };
         let due: Vec<_> = self.places.iter_mut().filter(is_due).take(free).collect();
         let longest =

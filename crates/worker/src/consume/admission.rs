@@ -200,7 +200,7 @@ impl Admission {
     fn notice_new_clients(&mut self, dispatcher: &mut Dispatcher) {
         let Some(view) = self.limiter.view() else { return };
         if self.clients.is_none_or(|before| before < view.clients) {
-            dispatcher.handle(Input::Joined);
+            dispatcher.handle(Input::Joined); // the new worker may want a share of the rate-limited tasks
         }
         self.clients = Some(view.clients);
     }
@@ -250,7 +250,7 @@ impl Admission {
         };
         let (Verdict::Duplicate(holder) | Verdict::Running(holder) | Verdict::Doubtful(holder)) = &verdict
         else {
-            return pending.request.ack_for_copy();
+            return pending.request.ack_for_copy(); // the store has the task now
         };
         // A revoked holder does no work. The next offer `overrides` it: the store then does not count the call as its
         // duplicate.
@@ -283,6 +283,7 @@ impl Admission {
     fn plan(&mut self, machine: &Machine<Box<Request>>, now: Instant) {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
+        // A machine `is_stuck` if all slots have long tasks.
         self.turns.update(&view.backlogs, machine.is_stuck(), now);
         // `wants` are the sources to take from, and `rests` those whose tasks others may pass. `due` is when a wanted
         // task may start, and `disagrees` says that the store has other limits than this worker.
@@ -314,7 +315,8 @@ impl Admission {
         }
     }
 
-    /// Until when the slot of the store's last task is kept for a delivery from the broker.
+    /// Until when the slot of the store's last task is kept for a delivery from the broker. That applies only if no
+    /// task of the queues has started since the store's turn (`owes_queues`).
     fn head_start_end(&self, machine: &Machine<Box<Request>>) -> Option<Instant> {
         let (ended, runtime) = self.limiter.permits.last_end()?;
         let head_start = runtime / HEAD_START_DIVISOR;
@@ -353,7 +355,7 @@ impl Admission {
     /// Drops all offered requests, which returns them to their queues.
     pub(super) fn give_back(&mut self, machine: &mut Machine<Box<Request>>) {
         self.flight = None;
-        self.limiter.forget_retries();
+        self.limiter.forget_retries(); // the retries that have waited here return to their queues
         self.holders.take_all().for_each(|pending| self.offers.push(pending));
         while self.offers.pop(machine).is_some() {}
     }

@@ -33,7 +33,6 @@ struct Counts {
     received: Kinds,
 }
 
-/// The number of messages of each kind.
 #[derive(Debug, Default, Clone)]
 struct Kinds(BTreeMap<String, u64>);
 
@@ -73,7 +72,6 @@ impl ClusterTraffic {
         all.into()
     }
 
-    /// The counts by kind, for `sent` and for `received`.
     pub(crate) fn by_direction(&self) -> [(&'static str, BTreeMap<String, u64>); 2] {
         let Counts { sent, received } = lock(&self.counts).clone();
         [("sent", sent.0), ("received", received.0)]
@@ -124,7 +122,6 @@ impl Kinds {
         self.0.values().sum()
     }
 
-    /// The difference to earlier counts.
     fn since(&self, earlier: &Kinds) -> Kinds {
         let new = |(kind, count): (&String, &u64)| {
             let count = count - earlier.0.get(kind).unwrap_or(&0);

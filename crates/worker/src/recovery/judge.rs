@@ -90,7 +90,7 @@ impl Judge {
         let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());
         let is_news = self.hear(&id.0, now).is_some_and(|worker| {
             let is_closed = worker.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.closes(&record));
-            // A newer record replaces an open one, unless the verdict on that is being carried out.
+            // A newer record replaces an open one, unless its verdict is being carried out (`verdict_at` is `None`).
             let is_replaceable = |held: &Held| held.record.state == State::Open && held.verdict_at.is_some();
             !is_closed && worker.records.get(&id.1).is_none_or(is_replaceable)
         });
@@ -152,6 +152,7 @@ impl Judge {
             let Some(Held { record, .. }) = worker.records.values().next() else { continue };
             let is_gone = is_gone(record);
             worker.is_gone = is_gone == Some(true);
+            // A live process that has been silent for longer than a heartbeat's interval cannot reach the log.
             worker.was_cut_off |= is_gone == Some(false) && worker.silence > pulse(lost_after(record));
         }
         is_needed
@@ -223,6 +224,7 @@ impl Judge {
     /// with it. This changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
+        // Whether some worker explains the redelivery without a death, as by having given the message back.
         let is_returned = self.workers.values().any(|worker| worker.has_returned(&asked.call));
         let records = self.workers.values().flat_map(|worker| worker.records.values());
         // No death counts that came before the last run with a checkpoint.

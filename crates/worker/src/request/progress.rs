@@ -21,7 +21,6 @@ pub enum Stage {
     Active,
 }
 
-/// The progress of a request, which other threads can read at any time.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// Its state in the dispatch machine. Once the task runs, this is [`State::Acknowledged`], even for a late task.
@@ -34,7 +33,7 @@ pub struct Progress {
     held_up: AtomicU64,
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
-    /// The seconds that its process has measured, as the bits of a float; zero if it has not.
+    /// The run time that its process has measured, in seconds, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
     /// The seconds for which its retry waits.
     pub(crate) retry_wait: AtomicU32,

@@ -45,7 +45,7 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
         if let Err(error) = &outcome {
             // Rust tasks that wait for the broker would wait forever. Those of a Python app finish, as in Celery.
             let is_python_app = consumer.installed.exists;
-            let may_finish = is_python_app || !consumer.reconnects;
+            let may_finish = is_python_app || !consumer.reconnects; // that is `broker_connection_retry`
             consumer.shutdown.request(if may_finish { Shutdown::Warm } else { Shutdown::Cold });
             if may_finish && consumer.requests.count(Stage::Active) > 0 {
                 tracing::error!("The worker exits when its running tasks have ended: {error}");
@@ -113,7 +113,7 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             error = consumer.broker.lost() => error,
             () = shutdown.reached(Shutdown::Warm) => return Ok(State::Consuming),
         };
-        consumer.requests.disconnected(&error);
+        consumer.requests.disconnected(&error); // tells the running tasks of a `consumer_timeout`
         consumer.lifecycle.enter(State::Connecting);
         // After Redis has lost its data, the worker always reconnects: Celery's would not even notice the loss.
         let reconnects = consumer.reconnects || error.is_data_loss();
@@ -149,7 +149,7 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
     let mut first_refusal = None;
     consumer.broker.set_broker_was_down(false);
     if was_ready {
-        reconnect::spread().await;
+        reconnect::spread().await; // a random pause, so that workers do not all log in at once
     }
     loop {
         let counts = Instant::now() >= next_counted;
@@ -179,6 +179,7 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
             "consumer: {error}. Trying again in {:.2} seconds... ({tries}{limit})",
             pause.as_secs_f64()
         );
+        // `wait` says whether the broker was unreachable. Mingle then knows that the others were cut off too.
         consumer.broker.set_broker_was_down(reconnect.wait(pause).await);
     }
 }
@@ -210,7 +211,7 @@ async fn drain_and_stop(
     let (returned, outbox) = (&consumer.requests.returned, &consumer.pool.outbox);
     // `returned` collects the tasks that go back to their queues, for the log. `outbox` has the unsent writes.
     returned.begin();
-    blueprint.quiet().await;
+    blueprint.quiet().await; // the steps stop taking new work
     executor.discard_waiting();
     returned.log();
     let retries =
@@ -226,7 +227,7 @@ async fn drain_and_stop(
         () = deadline(consumer, waits_on_idle) => {}
         never = outbox.give_up_when_stuck(retries, || executor.load(), || end_stuck_tasks(consumer)) => never,
     }
-    outbox.last_chance().await;
+    outbox.last_chance().await; // waits a moment for the writes of tasks that have left their slots
     // What still runs or waits now is cancelled.
     if executor.load() > 0 || !outbox.is_empty() {
         executor.poll_started(); // an executor may not have noticed the latest starts yet

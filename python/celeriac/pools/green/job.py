@@ -34,7 +34,7 @@ class GreenJob:
         self.early_limit: BaseException | None = None
         #: Whether the job has got a `GreenletExit`, and whether a signal has raised it ahead of the cancel message.
         self.is_unwinding = self.has_raised = False
-        self.connections: list[OwnConnections] = []
+        self.connections: list[OwnConnections] = []  # those of its result stores, which close when they are idle
 
     def end(self) -> None:
         self.phase = Phase.ENDED
@@ -60,7 +60,7 @@ class GreenJob:
     def throw(self, error: BaseException) -> None:
         # The signal has stopped the job already, so its cancel message must not interrupt the task's cleanup.
         if self.has_raised:
-            self.has_raised = not isinstance(error, GreenletExit)
+            self.has_raised = not isinstance(error, GreenletExit)  # every error is dropped, up to its `GreenletExit`
             return
         self.is_unwinding |= isinstance(error, GreenletExit)
         self.greenlet.throw(error)

@@ -75,6 +75,7 @@ class Alchemy(Caller):
         return self.connection.execute(text(sql % tuple(f":{name}" for name in named)), named).one()
 
     def after_commit(self, action: Callable[[], Any]) -> None:
+        # `pending` runs its actions at the commit of that connection or session.
         pending = in_tests.of_connection(self.connection) if self.session is None else in_tests.of_session(self.session)
         pending.add(action)
 
@@ -93,7 +94,7 @@ class Psycopg(Caller):
 
 class Psycopg2(Caller):
     def is_in_transaction(self) -> bool:
-        return not self.connection.autocommit or bool(self.connection.get_transaction_status())
+        return not self.connection.autocommit or bool(self.connection.get_transaction_status())  # 0 is idle
 
     def fetch(self, sql: str, *values: str) -> Any:
         from psycopg2.extensions import cursor as plain_cursor

@@ -116,17 +116,17 @@ def join(task: Any, send: Any, is_optional: bool = False) -> bool:
     # `apply_async` calls this method within a transaction would call it for ever.
     if not connection.in_atomic_block or connection.needs_rollback or is_sending(task):
         return False
-    if is_test(task.app, connection) or not may_join(task):
+    if is_test(task.app, connection) or not may_join(task):  # a test may never commit, or use another broker
         return False
     call, callbacks = Call(task.app, task, is_optional), len(connection.run_on_commit)
     # Earlier `on_commit` callbacks may prepare what the task reads, so a `Delay` holds the task until they have run.
     call.delay = Delay(call.broker.server, call.destination) if callbacks else None
     try:
-        call.run(Django(connection), send)
+        call.run(Django(connection), send)  # collects what `send` publishes, and inserts it over Django's connection
     except Overdue:  # `MAX_WAIT` has passed
         if not call.is_stored:  # after the insert, the tasks are sent whatever else is late
             raise
-    if call.rows and call.delay:  # `rows` are the messages that `send` has produced
+    if call.rows and call.delay:  # `rows` are the collected messages
         restart_at_commits()  # the delay is a short countdown, which has to count from the commit
         connection.on_commit(call.delay)
     if not call.rows and len(connection.run_on_commit) > callbacks:

@@ -39,7 +39,6 @@ async fn serve(link: Arc<AppLink>, start: Value) {
     }
 }
 
-/// The brokers of an app.
 struct Brokers {
     /// The broker that elects the leader and keeps the last runs.
     ledger: Arc<dyn Transport>,
@@ -88,7 +87,7 @@ async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
     link.tell("standalone", reason.into()).await;
     status.set_role(Role::Standalone);
     while app.responds().await {
-        link.interrupted().await;
+        link.interrupted().await; // waits until Python is silent, stops or has ended
     }
     Ok(Value::Null)
 }
@@ -117,6 +116,7 @@ fn brokers(link: &Arc<AppLink>, start: &Start) -> Result<Brokers, String> {
     Ok(Brokers { publishing: Publishing::new(ledger.clone(), broker), ledger, is_second })
 }
 
+/// `time` is in microseconds since 1970: all runs that were due by then are sent or skipped.
 fn last_run(name: &str, time: i64, runs: u64) -> Value {
     Value::List(vec![name.into(), time.into(), runs.into()])
 }

@@ -71,6 +71,7 @@ impl Lanes<'_> {
             if due > now && passed.is_none_or(|(since, _)| since <= now) {
                 front = self.search(lane, &mut resumed)?.filter(|(sooner, _)| *sooner < due);
             }
+            // Without a front, only a head with a rate limit becomes due by itself, and so needs a review.
             if front.is_some() || self.interval(&head.source)? > 0.0 {
                 // The more lanes need reviews, the later each comes, which keeps them within `reviews.1` a second.
                 let count: f64 = db.value("SELECT count(*) FROM celeriac_limit_passing", [])?.unwrap_or(0.0);
@@ -80,7 +81,8 @@ impl Lanes<'_> {
         }
         let (front, position) = front.map(|(_, front)| (front.id, front.position)).unzip();
         if front.is_some() {
-            passed.get_or_insert_with(|| (now, turn.unwrap_or_else(|| self.next_place(0))));
+            // If the lane has no turn to save, `next_place` makes one behind all others.
+            passed.get_or_insert_with(|| (now, turn.unwrap_or_else(|| self.next_place(/* rank */ 0))));
             db.change(
                 "UPDATE celeriac_limit_entry SET position = ?2 WHERE id = ?1",
                 params![front, head.position - 1],

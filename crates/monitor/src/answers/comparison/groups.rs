@@ -146,7 +146,7 @@ impl Groups {
         Ok(Groups { canaries, queues, members, names })
     }
 
-    /// 0 for the new group, and 1 for the old one.
+    /// The group of the member with these labels: [`NEW`], [`OLD`], or neither.
     pub(super) fn of(&self, worker: i32, software: i32) -> Option<usize> {
         self.members.get(&(worker, software))?.group
     }

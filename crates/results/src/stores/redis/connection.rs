@@ -18,8 +18,7 @@ use crate::{Error, backoff};
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default of `socket_timeout`. Without an answer in this time, the connection counts as lost.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// For this time after a failed attempt to connect, all callers get its error instead of connecting one by
-/// one.
+/// For this time after a failed attempt to connect, all callers get its error instead of connecting one by one.
 const FAILURE_VALIDITY: Duration = Duration::from_millis(200);
 
 pub(super) struct Connection {
@@ -40,7 +39,6 @@ enum State {
     Closed,
 }
 
-/// Why there is no connection.
 enum Failure {
     /// Connecting failed; another attempt may succeed.
     Connect(RedisError),
@@ -117,7 +115,7 @@ impl Connection {
             }
             let delay = backoff::delay(retry);
             retry += 1;
-            // Writes of workers are not logged here. The worker retries them by itself.
+            // Only a worker's writes have so few `retries`. They are not logged here, since the worker retries them.
             if retries > backoff::WORKER_RETRIES {
                 let seconds = delay.as_secs_f64();
                 tracing::warn!(
@@ -196,8 +194,7 @@ fn is_on_another_server(error: &RedisError) -> bool {
     is_misplaced(error) && code(error) != Some("LOADING")
 }
 
-/// Whether Redis refuses the command only for a while: it loads its data, fails over, runs a script, or is
-/// full.
+/// Whether Redis refuses the command only for a while: it loads its data, fails over, runs a script, or is full.
 fn is_busy(error: &RedisError) -> bool {
     matches!(error.retry_method(), RetryMethod::WaitAndRetry)
         || matches!(code(error), Some("OOM" | "MISCONF" | "NOREPLICAS" | "BUSY"))

@@ -73,10 +73,7 @@ impl ClusterExchange {
         self.names.cluster_box(id, keys)
     }
 
-    /// Encodes a message of the membership protocol.
-    ///
-    /// # Errors
-    /// Those of the serializer.
+    /// Encodes a message of the membership protocol. The errors are those of the serializer.
     pub async fn encode(&self, message: &ClusterMessage) -> Result<Message, String> {
         let mut encoded = self.encode_value(&message.to_value(), message.is_large()).await?;
         // A snapshot has the *roster*, the list of all workers. This header identifies a large one, so that a worker
@@ -90,7 +87,8 @@ impl ClusterExchange {
         Ok(encoded)
     }
 
-    /// The program's codec encodes the message again only if the receivers do not read JSON; `foreign` would force it.
+    /// The program's codec encodes the message again only if the receivers do not read JSON. `foreign`, which would
+    /// force that, is for replies to requests that only the codec could read.
     pub(crate) async fn encode_value(&self, value: &Value, is_large: bool) -> Result<Message, String> {
         let body = codec::encode(value, self.serializer, None).map_err(|error| error.to_string())?;
         let message = Message::transient(Map::new(), body);
@@ -103,10 +101,7 @@ impl ClusterExchange {
         Ok(message)
     }
 
-    /// Decodes a message of the membership protocol.
-    ///
-    /// # Errors
-    /// When it is not accepted or invalid.
+    /// Decodes a message of the membership protocol. Fails if the message is not accepted or invalid.
     pub async fn decode(&self, message: &Message) -> Result<ClusterMessage, String> {
         ClusterMessage::read(&self.decode_value(message).await?).map_err(|error| error.to_string())
     }

@@ -48,7 +48,7 @@ impl Handlers {
 
     pub(super) fn lost(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::info!("missed heartbeat from {hostname}");
-        consumer.recovery.iter().for_each(|log| log.note_loss());
+        consumer.recovery.iter().for_each(|log| log.note_loss()); // this one may have been the judge too
         call(&self.node_lost, hostname, member);
     }
 }
@@ -110,7 +110,7 @@ pub(super) fn elected(
     tracing::info!("I won the election '{id}'");
     let (running, handlers) = (consumer.clone(), handlers.clone());
     let mut won = consumer.cluster.won();
-    while won.try_join_next().is_some() {}
+    while won.try_join_next().is_some() {} // forgets the actions that have ended
     won.spawn(async move { run(&running, &handlers, &topic, action).await });
 }
 
@@ -151,7 +151,7 @@ async fn call_task(consumer: &Consumer, task: Value) {
         Ok(signature) => signature,
         Err(error) => return tracing::error!("Could not call task: {error}"),
     };
-    let mut call = Call::from_signature(signature, None);
+    let mut call = Call::from_signature(signature, /* result */ None);
     let id = call.options.task_id.take().unwrap_or_else(|| Uuid::new_v4().to_string());
     if let Err(error) = consumer.producer.send(id, call).await {
         tracing::error!("Could not call task: {error}");

@@ -83,7 +83,7 @@ pub(super) fn request(method: &str, arguments: impl IntoIterator<Item = (&'stati
 impl Record {
     pub(super) fn new(settings: &Settings, extent: Extent) -> Self {
         let mut ids = Revoked::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
-        ids.keep_random_ids();
+        ids.keep_random_ids(); // UUIDs do not expire, and leave only when the set is full
         Record { extent, ids, stamps: HashMap::new(), pauses: BTreeMap::new() }
     }
 
@@ -148,6 +148,7 @@ impl Record {
     /// as now.
     fn add_id(&mut self, id: &str, time: f64, now: f64) {
         if self.ids.stamp(id).is_none_or(|known| known < time) {
+            // this `stamp` is the time of the revoke
             self.ids.remove(id);
             self.ids.add_aged(id, (now - time).max(0.0), now);
         }

@@ -21,10 +21,7 @@ const IN_FLIGHT: usize = 256;
 /// task that has more. Each chord around a task adds two.
 const MAX_NESTING: usize = 120;
 
-/// Sends the first tasks of a workflow for a client.
-///
-/// # Errors
-/// When a task cannot be sent. Others of its group may have been sent.
+/// Sends the first tasks of a workflow for a client. If one cannot be sent, others of its group may have been sent.
 pub async fn start(
     producer: &Producer,
     store: &dyn ResultStore,
@@ -62,7 +59,7 @@ pub(crate) struct SignatureSender<'a> {
 impl SignatureSender<'_> {
     /// Sends a signature with further first arguments, and returns the ids of the sent tasks.
     pub(crate) async fn send(&self, signature: Signature, args: &[Value]) -> Result<Vec<String>, SendError> {
-        self.nested(signature, args, 0).await
+        self.nested(signature, args, /* depth */ 0).await
     }
 
     fn nested<'a>(
@@ -73,6 +70,7 @@ impl SignatureSender<'_> {
     ) -> BoxFuture<'a, Result<Vec<String>, SendError>> {
         Box::pin(async move {
             prepend(&mut signature, args);
+            // `open` finds what starts first. `outer_body` is the body of a chord whose header contains the group.
             match open(signature, depth)? {
                 Opened::Task(task) => Ok(vec![self.task(task).await?]),
                 Opened::Group { members, args, outer_body } => {
@@ -117,7 +115,7 @@ impl SignatureSender<'_> {
         }
         // Celery's option `route_name` has a call routed like the task with that name.
         let route_name = text(&signature.options, "route_name");
-        let mut call = Call::from_signature(signature, None);
+        let mut call = Call::from_signature(signature, /* result */ None);
         route_name.iter().for_each(|task| self.producer.router.follow(task, &mut call.options));
         if let Some((parent, _)) = self.parent {
             if call.options.serializer.take_if(|name| name == "pickle").is_some() {

@@ -76,7 +76,6 @@ impl<'a> Parser<'a> {
         Some(())
     }
 
-    /// The object that an opcode creates.
     fn object(&mut self, opcode: u8) -> Option<Object<'a>> {
         Some(match opcode {
             op::NONE => Object::None,
