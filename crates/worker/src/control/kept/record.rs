@@ -147,8 +147,8 @@ impl Record {
     /// Adds an id, or renews it if `time` is later. A time in the future is due to another machine's clock, and counts
     /// as now.
     fn add_id(&mut self, id: &str, time: f64, now: f64) {
+        // This `stamp` is the time of the revoke, and no stamped header.
         if self.ids.stamp(id).is_none_or(|known| known < time) {
-            // this `stamp` is the time of the revoke
             self.ids.remove(id);
             self.ids.add_aged(id, (now - time).max(0.0), now);
         }
