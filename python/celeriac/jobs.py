@@ -68,7 +68,7 @@ class Jobs:
         self.growth = Growth(packets)
         #: The writes of results that Redis has yet to confirm, if this process may go on without waiting for them.
         self.deferred: Deferred | None = None
-        self.heap: Heap | None = None
+        self.heap: Heap | None = None  # returns free memory to the system, for `trim`
         self.poll = wire.poll()
         self.poll.register(packets.socket.fileno(), wire.POLLIN)
 
@@ -111,7 +111,7 @@ class Jobs:
         answer = answers.answer(token, returned, value, self.page[SINCE], rss, self.exit_state)
         answer += answers.doubt(self.began)  # whether a message that the task has sent may be lost
         self.memory_error = None
-        if answer[1] != "ok":
+        if answer[1] != "ok":  # an answer starts with the token and a state
             error = answers.exception(value[1] if returned else value)
             self.memory_error = error if isinstance(error, MemoryError) else None
         if self.deferred and self.deferred.token == token:
@@ -145,7 +145,7 @@ class Jobs:
                 except BlockingIOError:  # the timeout of `trim_when_idle`
                     self.trim()
         self.job = list(job)
-        return TASK, (job[0], None, self.run, self.job, {})
+        return TASK, (job[0], None, self.run, self.job, {})  # token, an unused number, function, args, kwargs
 
     def trim_when_idle(self, heap: Heap | None) -> None:
         """Makes `receive` time out after `heap.delay` idle seconds, for `trim`. A poll would cost a call per job."""
@@ -167,7 +167,7 @@ class Jobs:
         """Reads a packet: `("run", jobs)` with file descriptors for large jobs, or `wake`. All else ends the loop."""
         message = self.packets.receive(wait)
         if message and message[0][0] == "run":
-            self.waiting = completed(message[0][1], message[1])[::-1]
+            self.waiting = completed(message[0][1], message[1])[::-1]  # `completed` adds the descriptors' data
         elif not message or message[0][0] != "wake":
             raise SystemExit(0)
 

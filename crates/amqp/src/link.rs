@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::client::{ALARM_ADVICE, Channel, Client, Notice, Terms};
 use crate::wire::method;
 
-/// How long an answer may take before it is late.
+/// The least wait for an answer after the broker has answered a ping. It is also the first pause between pings.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
-/// How much longer it may take if the broker reads the connection.
+/// How long an answer may take before the broker is pinged.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A connection, as its channels use it.
@@ -47,7 +47,6 @@ impl Link {
         Error::NotAccepted(format!("it blocks publishing. {ALARM_ADVICE}"))
     }
 
-    /// Fails once the connection has ended.
     pub(crate) fn ensure_open(&self) -> Result<(), Error> {
         self.client.ensure_open()
     }
@@ -138,7 +137,6 @@ impl Link {
         Ok(())
     }
 
-    /// Waits until the connection has ended, and returns the reason.
     pub(crate) async fn ended(&self) -> Error {
         self.client.ended().await
     }

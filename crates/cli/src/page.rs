@@ -1,5 +1,4 @@
-//! Generates `docs/reference/command-line.md` from the table of options, clap's commands and the remote control
-//! commands.
+//! Generates `docs/reference/command-line.md` from the table of options, clap's commands and those of remote control.
 
 use std::collections::HashMap;
 

@@ -195,7 +195,6 @@ fn serialize_row<S: Serializer>(row: &Option<HeldRow>, serializer: S) -> Result<
 /// A permit of a client. It has all that is needed to restore it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Hold {
-    /// The id of the permit.
     pub permit: String,
     /// The id of its entry.
     pub entry: String,
@@ -237,7 +236,6 @@ impl HoldState {
     }
 }
 
-/// The answer to an [`Exchange`].
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Reply {
@@ -283,7 +281,6 @@ pub struct Taken {
     pub is_redelivered: bool,
     /// The time since it reached a worker.
     pub waited: f64,
-    /// The message of its offer.
     #[serde(skip)]
     pub message: Bytes,
 }
@@ -299,7 +296,6 @@ pub struct Backlog {
     #[serde(default)]
     pub is_unserved: bool,
     pub rule: Rule,
-    /// How many wait.
     pub waiting: u64,
     /// How many have a permit.
     pub running: u64,

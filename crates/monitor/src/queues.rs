@@ -171,7 +171,7 @@ impl Queues {
 
     pub(crate) fn count(&mut self, name: &str, step: Step, now: f64) {
         let Some(Queue { current, backoff, .. }) = self.name(name, now) else { return };
-        backoff.note(false, now);
+        backoff.note(/* is_missing */ false, now);
         match step {
             Step::Received => current.received += 1,
             Step::Ended { state: State::Succeeded, .. } => current.succeeded += 1,

@@ -108,7 +108,7 @@ pub(crate) fn content<'a>(body: &'a EncodedBody, accept: &Accept) -> Result<Cow<
 /// # Errors
 /// [`DecodeError::Malformed`].
 pub fn carry_json(data: &[u8]) -> Result<Value, DecodeError> {
-    json::read(data, 128, Foreign::Keep)
+    json::read(data, /* max_depth */ 128, Foreign::Keep)
 }
 
 /// Checks that `data` is JSON with at most `max_depth` levels, without decoding it. Returns the number of

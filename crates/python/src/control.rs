@@ -21,8 +21,7 @@ pub struct AppCodec {
     /// The setting that names the serializer for encoding, and its value.
     setting: &'static str,
     name: String,
-    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, such as an encrypting
-    /// one.
+    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, as by encryption.
     replaces_json: bool,
 }
 
@@ -131,8 +130,7 @@ impl Codec for AppCodec {
         }
     }
 
-    /// Checks the signature of a task, and converts a message of protocol 1 to protocol 2. An error discards the
-    /// message.
+    /// Checks a task's signature, and converts protocol 1 to protocol 2. An error discards the message.
     async fn check_task(&self, message: &mut Message) -> Result<(), String> {
         let (body, is_protocol_1) = (message.encoded_body(), message.headers.get("task").is_none());
         let content_type = body.content_type.as_str();

@@ -27,21 +27,22 @@ class Poller(Watcher):
             while self.is_needed():
                 now = monotonic()
                 times = {task_id: times.get(task_id, (now, now)) for task_id in list(self.receivers)}
+                # `receivers` has the callbacks of each awaited id. `deliver` calls them only with a final outcome.
                 for batch in batches([task_id for task_id, (_, due) in times.items() if due <= now]):
                     for task_id in _may_have_ended(backend, batch):
                         self.deliver(task_id, self.read(backend.get_task_meta, task_id))
                     for task_id in batch:
                         began, _ = times[task_id]
                         times[task_id] = began, now + min((now - began) / 10, LONGEST)
-                    yield
+                    yield  # tells `Watcher` that the store has answered
                 sleep(SHORTEST)
 
     def _open(self, cleanup: ExitStack) -> Any:
         """Returns a backend for this thread that keeps its connection, or the task's own if that is another store's."""
         backend = self.app._get_backend()
-        if address(backend) != address(self.backend):
+        if address(backend) != address(self.backend):  # the class and the URL of a store
             return self.backend
-        if hasattr(backend, "ResultSession"):
+        if hasattr(backend, "ResultSession"):  # SQLAlchemy's backend
             from celery.backends.database.session import SessionManager
 
             # Celery connects anew for each query, except in a forked process.

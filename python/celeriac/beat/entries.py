@@ -1,6 +1,8 @@
 """Describes the entries of `beat_schedule` to the messenger, which decides when they are due. Times are microseconds.
 
 The messenger computes intervals and crontabs itself. About any other schedule, an `external` one, it asks `is_due`.
+It also compares two digests with those of other schedulers (`crates/beat/src/entry.rs`). `details` is part of the id of
+an entry's definition. Of the definitions with the same name and `destination`, only the newest runs.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from celery.utils.time import timezone as zones
 from kombu import Exchange, Queue
 
 SECOND = 1_000_000
-#: The options that say where a task goes, or for whom it is.
+#: The options that `details` hashes: the route, and the headers, which may say for whom a task is.
 DESTINATION = ("queue", "exchange", "routing_key", "headers")
 CRON_FIELDS = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
 
@@ -41,6 +43,7 @@ def schedule_of(schedule: Any) -> tuple[str, Any, str | None]:
     if type(schedule) is schedules.schedule and not schedule.relative:
         return "every", schedule.run_every // timedelta(microseconds=1), None
     if type(schedule) is schedules.crontab and (zone := zone_of(schedule)):
+        # Celery keeps each field twice: as a set of numbers, and in `_orig_*` as the app has given it.
         fields = ((getattr(schedule, name), getattr(schedule, f"_orig_{name}")) for name in CRON_FIELDS)
         parts = ("*" if given == "*" else ",".join(map("{:d}".format, sorted(values))) for values, given in fields)
         return "cron", " ".join(parts), zone
@@ -69,7 +72,7 @@ def details(entry: Any) -> str:
 
 
 def destination(entry: Any) -> str:
-    """A digest of the entry's route, by all routers. It tells apart deployments of an app that differ only in that."""
+    """A digest of the entry's route, by all routers. Entries that differ in it, as staging's do, run side by side."""
     app, route = entry.app, None
     task = app.tasks.get(entry.task)
     with suppress(Exception):  # the error appears when the task is sent

@@ -66,7 +66,7 @@ class Capturing:
             "exchange": plain(exchange),
             "routing_key": plain(routing_key),
             "declare": [facts for facts in map(self.facts_of, declare) if facts],
-            "is_event": routing_key == "task.sent" and "task" not in headers,
+            "is_event": routing_key == "task.sent" and "task" not in headers,  # `task-sent` goes out after the task
         })  # fmt: skip
 
     def facts_of(self, entity: Any) -> Any:
@@ -93,6 +93,7 @@ def describe(entity: Any) -> Any:
     bindings = [entity, *entity.bindings]
     is_known = all(not binding.exchange or binding.exchange.type in KNOWN_EXCHANGES for binding in bindings)
     has_arguments = entity.binding_arguments or any(binding.arguments for binding in entity.bindings)
+    # `described` gives the queue as in a worker's report. `[]` takes its warnings, which are dropped here.
     return plain(described(entity, [])) if is_known and not has_arguments else None
 
 

@@ -77,6 +77,7 @@ def hide_password(text: str, app: Any) -> str:
 def examine_redis(backend: Any, store: Store, timeout: float) -> None:
     store.server = backend.as_uri()
     backend.connparams.update(socket_timeout=timeout, socket_connect_timeout=timeout, retry_on_timeout=False)
+    # A `Rehearsal` tests commands by queueing them in a transaction that never runs, so it needs `MULTI`.
     redis = Rehearsal(backend._create_client(**backend.connparams).connection_pool)
     store.tls = tls_of(getattr(redis.socket, "context", None))
     if not redis.has_multi:
@@ -94,7 +95,7 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
         return
     store.add_rights("results", missing, "error")
     store.add_rights("chords", denied_for_chords(redis, backend, group), "warning")
-    store.refuses_scripts = redis.denies_key(key)  # whether a script may not use this key
+    store.refuses_scripts = redis.denies_key(key)  # if so, the fast path `redis_results` is off
 
 
 def denied_for_chords(redis: Any, backend: Any, group: bytes) -> list[str]:

@@ -116,6 +116,7 @@ def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
     if given.get("credential_provider"):
         notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")
     tls = {name: value for name, value in given.items() if name.startswith("ssl_")}
+    # The TLS options as URL parameters. It gets no transport options, and its warnings are dropped.
     options = redis_parameters(tls, "redis_backend_use_ssl", transport={}, notes=[]) if tls else {}
     for name, (setting, default) in SOCKETS.items():
         if (value := given.get(name) or app.conf.get(setting)) and value != default:
@@ -142,5 +143,6 @@ def authority(user: Any, password: Any, host: str, port: Any) -> str:
 
 def query(options: dict[str, Any]) -> str:
     given = {name: str(value).lower() if isinstance(value, bool) else value for name, value in options.items()}
+    # `True` is `doseq`: a list repeats its name for each item.
     text = urlencode({name: value for name, value in given.items() if value is not None}, True, quote_via=quote)
     return f"?{text}" if text else ""

@@ -70,8 +70,9 @@ def target(noting: Noting) -> Any:
 
 def note_creations(function: Any) -> bool:
     """Gives each synchronous decorator around a coroutine function a `Noting`. Returns whether there is any."""
-    if creates_coroutine(function) and not hasattr(function, "__wrapped__"):
+    if creates_coroutine(function) and not hasattr(function, "__wrapped__"):  # it has no decorator
         return False
+    # `layers` yields the function and all that it decorates.
     found = [unbound(layer) for layer in layers(function) if type(layer) is not Noting]
     decorators = [layer for layer in found if not creates_coroutine(layer)]
     return sum(map(give_proxies, decorators)) > 0
@@ -165,7 +166,7 @@ class Watch:
     """Lasts for one call of a task's synchronous decorators."""
 
     def __init__(self, task: Any) -> None:
-        self.task, self.place, self.connections = task, place(), connections.state()
+        self.task, self.place, self.connections = task, place(), connections.state()  # `place`: the thread and loop
         #: From the creation of the coroutine, while nothing has awaited that.
         self.snapshot: Snapshot | None = None
 

@@ -74,6 +74,7 @@ class Loan:
         self.borrowed: dict[int, list[Borrowed]] = {}
         #: Why the app's code must not run in another thread.
         self.refusal: str | None = None
+        # `can_lend`: this Python's layout of locals is known. A hook is the app's synchronous code around the task.
         if not thread_locals.can_lend() and app_hook(task):
             self.refusal = f"This Python cannot show the thread-local values of the hooks of {task.name} to a thread"
         self.update()
@@ -130,6 +131,7 @@ def lend_to_loop(call: Call, loop: Any) -> None:
 
 def step(call: Call, callback: Callable[..., Any], *args: Any) -> None:
     """Runs one step, with the loan only while the coroutine lives. Later, a background task may serve other tenants."""
+    # `call.task` is asyncio's task for the coroutine. In `call.thread`, the owner, the values are in place already.
     if call.task is None or call.task.done() or threading.get_ident() == call.thread:
         callback(*args)
     else:

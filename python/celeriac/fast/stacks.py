@@ -16,7 +16,7 @@ def install() -> None:
     """Must precede the tracers, which keep references to `push` and `pop`. A patched `Local` gets Celery's methods."""
     cls = threads._LocalStack
     require_stock(Local, "__getattr__", "__setattr__", "__release_local__")
-    require_stock(cls, "__len__", "push", "pop")
+    require_stock(cls, "__len__", "push", "pop")  # raises if the app has replaced one of them
     require_stock(cls.top, "fget")
     read, write, release, original_top = Local.__getattr__, Local.__setattr__, Local.__release_local__, cls.top.fget
 
@@ -57,5 +57,6 @@ def install() -> None:
                 return obj
         return original_pop(self)
 
+    # `replace_directly` sets a method of the class, and returns the one that it has replaced.
     original_len, original_push, original_pop = (replace_directly(cls, method) for method in (__len__, push, pop))
     cls.top = property(top)

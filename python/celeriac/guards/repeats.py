@@ -127,12 +127,14 @@ def mark(step: Any, app: Any, results: tuple[Any, ...] = ()) -> None:
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:
     """The tracer's outcome for a step that has succeeded before. Otherwise it marks the next step, and gives `None`."""
     task, chain = task_of(name), embed.get("chain")  # the remaining steps, with the next one last
+    # Only a chain's step or a copy is checked, no part of a chord, and only if its stored result can be trusted.
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
     needs_arrival = is_redelivered(request) and not sends.are_durable(task.app)
     if meta := success(task, task_id, chain[-1] if chain else None, needs_arrival):
         trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
         return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0  # failed, value, run time
+    # An earlier run may have sent the next step if this task is acknowledged after its run, or is a copy itself.
     if chain and (task.acks_late or AGAIN in request):
         step = chain[-1] = maybe_signature(chain[-1], app=task.app)
         send = step.apply_async

@@ -80,7 +80,7 @@ def store_in_bulk(backend: Any, ids: list[str]) -> list[str]:
     """On Redis, stores those that have no state in three round trips. Returns the others."""
     if len(ids) > 1 and type(backend).__module__ == "celery.backends.redis":
         with suppress(Exception):  # the single writes report it
-            require_stock(type(backend), "get", "set", "_set")
+            require_stock(type(backend), "get", "set", "_set")  # raises if the app has replaced a method
             require_stock(backend)
             return store_on_redis(backend, ids)
     return ids

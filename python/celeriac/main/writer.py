@@ -43,7 +43,7 @@ class Writer:
     def __call__(self) -> None:
         """Serves in a new process."""
         process.die_with(self.parent)
-        green.leave_greenlets(self.pool)
+        green.leave_greenlets(self.pool)  # the main process's greenlets survive a fork
         for fixup in filter(None, self.app._fixups):  # Django's connections belong to the main process
             if hasattr(fixup, "worker_fixup"):
                 fixup.worker_fixup.on_worker_process_init()
@@ -60,6 +60,7 @@ class Writer:
         try:
             for drops_left in reversed(range(MAX_DROPS)):
                 end = self.attempt(write)
+                # If only a write of the same kind still waits, this write has failed itself, and not one that follows.
                 is_same = [left.kind for left in end.writes] == [write.kind]
                 if not (is_same and end.error and self.is_unexplained(write, end.error)):
                     break
@@ -79,7 +80,7 @@ class Writer:
         try:
             if write.kind == writes.MESSAGE:
                 self.send(write.load(self.app))
-            elif write.kind == writes.UNSENT:
+            elif write.kind == writes.UNSENT:  # a message that a shutdown gives up
                 self.fail(write.load(self.app), ConnectionError("the worker has ended without reaching its broker"))
             elif write.kind in (writes.STATE, writes.FAILURE):
                 self.call_store(end, *write.load(self.app))
@@ -123,7 +124,7 @@ class Writer:
             if backend.get_state(task_id) not in states.READY_STATES:
                 backend.set(backend.get_key_for_task(task_id), write.data)
         except Exception as error:
-            if not may_wait(end, backend, error):
+            if not may_wait(end, backend, error):  # whether the write may be repeated later
                 raise
             end.add(write, error)
 

@@ -1,8 +1,8 @@
 """The thread that polls PostgreSQL and listens for NOTIFY, also while a task blocks Celery.
 
 It drives the `Owner`, which holds the process's subscriptions and claimed messages under a lease that polls renew.
-`Owner.needs_heir` means that there is no valid lease, so the next poll takes a new one. Each subscription's `inbox`
-belongs to its kombu connection, and passes messages and errors to it.
+`Owner.needs_heir` means that there is no valid lease, so the next poll takes a new one, and `Owner.is_idle` that it has
+no subscription and no message. A subscription's `inbox` passes messages and errors to its kombu connection.
 """
 
 from __future__ import annotations
@@ -78,11 +78,11 @@ class Poller:
 
     def start(self) -> None:
         if self.thread is None and not (self.owner.is_idle and self.owner.needs_heir):
-            self.bell = Bell()
+            self.bell = Bell()  # a descriptor that `ring` makes readable, which ends the wait in `run`
             thread = threading.Thread(target=self.run, args=[self.bell], name="celeriac-postgres", daemon=True)
             thread.start()
             self.thread = thread
-            if detect_environment() != "default":
+            if detect_environment() != "default":  # gevent or eventlet
                 start_native_thread(self.renew_while_blocked, self.thread)
         self.hurry()
 
@@ -144,7 +144,7 @@ class Poller:
         """Starts or stops listening, and wakes the notified queues. Polling alone suffices, so errors only log."""
         had_listened = self.owner.listens
         try:
-            if not self.owner.may_listen:
+            if not self.owner.may_listen:  # the server limits its listeners, and grants that right with the lease
                 self.drop_listener()
             elif not self.listener and not self.failures and monotonic() >= self.listens_at:
                 self.listener = self.server.connect()
@@ -170,6 +170,7 @@ class Poller:
     def renew_while_blocked(self, thread: threading.Thread) -> None:
         """Renews the lease from a native thread. With gevent or eventlet, a task can keep the poller from running."""
         while self.thread is thread:
+            # It renews once the polls have paused for a third of the lease, and looks often enough to be in time.
             sleep(self.owner.lapses_after / 4)
             if self.owner.id is not None and monotonic() - self.owner.polled_at > self.owner.lapses_after / 3:
                 with suppress(Lost, Refused), closing(self.server.connect()) as link:

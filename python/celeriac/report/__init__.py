@@ -37,8 +37,8 @@ def report(worker: Any, notes: Notes) -> Any:
             "write": connection_facts(app.connection_for_write, notes),
         },
         "has_beat": bool(worker.options.get("beat")),
-        "signals": listened(worker),
-        "steps": step_features(worker),
+        "signals": listened(worker),  # the signals that have receivers, which the messenger must trigger
+        "steps": step_features(worker),  # which blueprints have bootsteps
         "controls": control_facts(),
         "unsupported": list(unsupported(worker)),
         "versions": {

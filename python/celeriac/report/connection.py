@@ -52,6 +52,7 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """One address: its URL and its other options. `refusal` is the reason why the worker cannot use it, if any."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
+    # Refused are an unsupported transport, a faulty PostgreSQL setup, and `redis+cluster://` on kombu's own transport.
     refusal = resolve_transport(conn) or postgres_refusal(conn) or (NO_CLUSTER if misses_cluster(conn) else None)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()

@@ -59,7 +59,7 @@ def prepare(own: str, program: str) -> Callable[[], None]:
     except ImportError as error:
         fallback.run(f"{sys.executable} has no Celery ({error}).")
         raise
-    set_program(own)
+    set_program(own)  # the program that later messengers run
     # Stubs make Celery accept celeriac's remote control commands. Celery 5.3 lists them during the next import.
     inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
     stacks = {"variadic": "ids", "signature": "[id1 [id2 [... [idN]]]]", "help": "Show where the running tasks are."}
@@ -73,6 +73,7 @@ def prepare(own: str, program: str) -> Callable[[], None]:
     celery.find_app = partial(find_or_fall_back, celery.find_app, fallback)
     celery.celery.make_context = partial(or_fall_back, celery.celery.make_context, fallback)
     celery.celery.invoke = partial(or_fall_back, celery.celery.invoke, fallback)
+    # Removes the entry that was appended above, and puts the folder first, now that Celery is imported.
     for folder in current:
         del sys.path[-1 - sys.path[::-1].index(folder)]
         module_path.add_current_folder()
@@ -107,7 +108,7 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
     if command in {"call", "purge"}:  # a guessed queue or key prefix would lose tasks
         fallback.program = ""
     try:
-        if command == "purge" and not are_disowned(context.app):
+        if command == "purge" and not are_disowned(context.app):  # unless the app turns limits off
             purge = sys.modules["celery.bin.purge"].purge
             purge.callback = partial(purge_with_limited, purge.callback, context.app)
         if command in BROADCASTING:
@@ -134,7 +135,7 @@ def purge_with_limited(purge: Callable[..., None], app: Any, /, **options: Any) 
     except Exception as error:
         # Celery's `purge` does not import the tasks, so it works where that fails.
         print(f"The tasks cannot be imported, so any that wait for limits may be left: {error!r}", file=sys.stderr)
-    if queues and has_store(app) and not purge_limited(app, queues):
+    if queues and has_store(app) and not purge_limited(app, queues):  # the tasks in the limit store
         sys.exit("Error: the tasks that wait for their limits are not purged")
 
 

@@ -77,7 +77,7 @@ impl Channel {
                 channel.expected.push((method::ok(method.id), sender));
                 prepare(channel);
             }
-            state.awaited_since.get_or_insert_with(Instant::now);
+            state.awaited_since.get_or_insert_with(Instant::now); // since when the broker owes an answer
         })?;
         Ok(answer)
     }

@@ -132,8 +132,7 @@ impl Consumers {
 
     /// The limit of the next consumer, if the running ones have too few `slots`. A few large consumers are better than
     /// many small ones, but surplus slots take tasks away from other workers. So the new one gets the whole limit if
-    /// the running ones are small enough to be replaced, and otherwise what is missing, but at least an eighth of the
-    /// limit.
+    /// the running ones have at most a third of it and no exempt delivery, else what is missing, at least an eighth.
     fn start_limit(&self, wanted: u16, slots: usize) -> u16 {
         let is_small = self.running.iter().all(|consumer| consumer.exempt == 0) && slots * 3 <= wanted.into();
         let missing = wanted.saturating_sub(u16::try_from(slots).unwrap_or(u16::MAX));
@@ -188,7 +187,6 @@ impl Consumers {
         self.sorter.has_several_consumers.store(self.running.len() > 1, Ordering::Relaxed);
     }
 
-    /// All consumers, to be cancelled.
     pub(super) fn into_all(self) -> impl Iterator<Item = Consumer> {
         self.running.into_iter().chain(self.ended.into_iter().map(|(consumer, _)| consumer))
     }
@@ -215,7 +213,6 @@ impl Consumers {
         self.is_wanted && self.ended.iter().any(|(_, last)| *last <= self.settled)
     }
 
-    /// Changes the number of exempt deliveries of a consumer.
     pub(super) fn exempt(&mut self, queue: &Arc<str>, change: isize) {
         // Deliveries of a consumer that has ended take no slots.
         if let Some(consumer) = self.running.iter_mut().find(|consumer| Arc::ptr_eq(&consumer.queue, queue)) {

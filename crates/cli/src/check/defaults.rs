@@ -48,7 +48,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
 
 /// Whether adaptive delivery would change the prefetch count, if the app did not set the prefetch multiplier.
 fn can_adapt(worker: &Worker, broker: &dyn Transport) -> bool {
-    // The type of a queue with `no_declare` is unknown.
+    // It does not with a pool class of Celery or the app, or a quorum queue. With `no_declare`, the type is unknown.
     let may_have_quorum_queue = broker.capabilities().quorum_queues
         && uses::queues(worker).iter().any(|queue| queue.queue.kind == QueueKind::Quorum || queue.no_declare);
     !may_have_quorum_queue && !worker.report.uses_celery_pool()
@@ -112,6 +112,7 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
         worker.control_url.as_deref().and_then(|url| celeriac::connect::control_transport(url).ok());
     let has_log = |transport: &dyn Transport| uses::recovering(worker, transport).is_some();
     let recovers = has_log(broker) || control.is_some_and(|control| has_log(&*control));
+    // A scope is what a cure needs. Only with a recovery log (`recovers`) do workers end the tasks of dead ones.
     let applies = |scope| match scope {
         Scope::All => true,
         Scope::RecoveryLog => recovers,

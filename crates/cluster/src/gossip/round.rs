@@ -47,7 +47,7 @@ pub(super) struct Round {
     held_since: Option<f64>,
     /// Whether this worker is or was a candidate.
     pub(super) stands: bool,
-    /// The winner.
+    /// The winner of this election. It is unrelated to the cluster's leader.
     pub(super) leader: Option<String>,
     /// The decision of an earlier election with this id. Until one of its candidates stands again, new candidates count
     /// as latecomers to that election, and this worker does not stand.
@@ -132,6 +132,7 @@ impl Round {
     /// The topic and action of our candidacy, if it has to be published now.
     pub(super) fn take_candidacy(&mut self, members: &Members, now: f64) -> Option<(String, Value)> {
         let since = self.held_since?;
+        // `is_one_foreign`: the only other member is not celeriac's.
         let lets_python_go_first = !members.are_all_celeriac() && !members.is_one_foreign();
         // Going second, ours gets a later clock and loses. A lone Python worker decides early, so it needs ours now.
         if lets_python_go_first && self.candidates.is_empty() && !due(since, HOLD, now) {
@@ -141,7 +142,6 @@ impl Round {
         self.proposal.clone()
     }
 
-    /// The number of acks to publish now.
     pub(super) fn take_owed(&mut self, members: &Members, now: f64) -> usize {
         // A Python candidate raises if it has all acks while it knows no other candidate.
         let held = self.candidates.len() < 2
@@ -194,7 +194,6 @@ impl Round {
         self.candidates.len() + self.acks.len() + previous
     }
 
-    /// When something is due.
     pub(super) fn next_timeout(&self) -> f64 {
         let has_ack_timeout = self.awaits_members && self.leader.is_none();
         let times = [

@@ -72,9 +72,7 @@ impl std::fmt::Display for Key {
 /// of its roster, and `clock` is a logical clock.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Message {
-    /// The leader is alive.
     Beat(Beat),
-    /// The roster has changed.
     Change(Change),
     Snapshot(Snapshot),
     /// A request for a [`Snapshot`], or the answer to a roll call.
@@ -85,9 +83,7 @@ pub enum Message {
     Probe {
         node: NodeId,
     },
-    /// A comparison of the sender's revocations with the receiver's.
     Compare(Compare),
-    /// The answer to [`Compare`].
     Revokes(Revokes),
     /// Revocations that may be new to the receiver.
     Delta {
@@ -122,7 +118,6 @@ pub struct Beat {
     pub clock: u64,
 }
 
-/// Changes of the roster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
     pub node: NodeId,
@@ -145,7 +140,7 @@ pub struct Snapshot {
     pub departures: Vec<(u64, Departure)>,
 }
 
-/// A comparison of revocations.
+/// A comparison of the sender's revocations with the receiver's.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Compare {
     pub node: NodeId,
@@ -172,7 +167,6 @@ pub struct Revokes {
     pub clock: u64,
 }
 
-/// A candidacy in an election.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stand {
     pub node: NodeId,
@@ -187,7 +181,6 @@ pub struct Stand {
     pub again: bool,
 }
 
-/// The result of an election.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Elected {
     /// The leader of the cluster, which has decided the election.

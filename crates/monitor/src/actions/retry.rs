@@ -88,6 +88,7 @@ fn look_alike(sent: &str, stored: &str) -> bool {
     essence(sent) == essence(stored)
 }
 
+/// Retries the tasks with these sequence numbers in the history, and returns a sentence for the operator.
 pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, Error> {
     // Otherwise two operators could send one task twice.
     let _alone = monitor.retrying.lock().await;
@@ -110,7 +111,7 @@ pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, E
 
 /// Sends the tasks whose messages are kept, and then the others by the arguments in their results.
 async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Error> {
-    let scope = Scope::of(monitor);
+    let scope = Scope::of(monitor); // tells the monitor's own deployment from others on the broker
     if let Ok(store) = monitor.client.producer().failed_store() {
         match store.read().await {
             Ok(mut reader) => {

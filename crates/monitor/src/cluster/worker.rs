@@ -115,7 +115,7 @@ impl Worker {
         self.peak_memory = size("rusage", "maxrss").and_then(|kib| kib.checked_mul(1024));
     }
 
-    /// Its events of tasks were just switched on.
+    /// Its events of tasks were just switched on. A rise of `processed` without events means silence, so it is reset.
     pub(crate) fn expect_task_events(&mut self) {
         (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
     }

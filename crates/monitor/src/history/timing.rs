@@ -130,6 +130,7 @@ pub(super) fn store(db: &Connection, start: i64, timings: &Timings) -> Result<()
     let mut select = db.prepare_cached(
         "SELECT json FROM timing WHERE seconds = ?1 AND start = ?2 AND name = ?3 AND queue = ?4",
     )?;
+    // The columns are `seconds` (the length of the period), `start`, `name`, `queue` and `json`.
     let mut insert = db.prepare_cached("INSERT OR REPLACE INTO timing VALUES (?1, ?2, ?3, ?4, ?5)")?;
     for (seconds, _) in Window::ALL.map(|window| window.periods(0.0)) {
         let start = start / seconds * seconds;

@@ -18,7 +18,7 @@ use crate::task_call::TaskCall;
 /// How long `has_ended` waits for the main process while that runs a task.
 const SHORT_TASK: Duration = Duration::from_millis(250);
 
-/// An executor that counts the requests which are not settled.
+/// An executor that counts the requests which are not settled. `Requests::hold` counts one until it is dropped.
 pub(crate) trait HoldsRequests: Send + Sync {
     fn with_requests<T>(&self, read: impl FnOnce(&Requests) -> T) -> T;
 }
@@ -62,7 +62,7 @@ impl<R: HoldsRequests> AppBackend<R> {
 #[async_trait]
 impl<R: HoldsRequests> Backend for AppBackend<R> {
     async fn discard(&self, request: Box<Request>, revocation: Revocation) {
-        revocation.tell(&request.info, &self.parts.counters);
+        revocation.tell(&request.info, &self.parts.counters); // counts and logs it
         let held = self.requests.with_requests(|requests| requests.hold(request));
         self.settler.settle(held, Unfinished::Revoked(revocation)).await;
     }
@@ -73,7 +73,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         let mut held = self.requests.with_requests(|requests| requests.hold(request));
         let why = match why {
             Dismissal::Duplicate(id) => {
-                held.findings.insert("duplicate_of", id);
+                held.findings.insert("duplicate_of", id); // a field of its last event
                 Unfinished::Duplicate(text)
             }
             Dismissal::Unfit(_) => Unfinished::Unfit(format!("TypeError({})", repr::value(&text.into()))),

@@ -4,6 +4,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | late owner | one whose last heartbeat is so old that it may be dead at the next one; `verdict.rs` decides |
+//! | verdict | which of the late owners are dead. The *watch* is how long this owner has seen them without a gap. |
 //! | look | a search for late owners, which a heartbeat does on the side |
 //! | claim | the time until which nobody takes this owner for dead, so that its worker may start tasks |
 //! | place | the machine or pod of a process; an owner that is known to have ended there is dead at once |
@@ -63,9 +64,8 @@ pub(super) struct Answer {
 /// What the reaper learns of each answered heartbeat.
 pub(super) struct Report {
     pub verdict: Verdict,
-    /// Whether the verdict rests on a sample.
+    /// Whether more owners are late than the sample has, on which the verdict rests.
     pub has_more: bool,
-    /// Since when this owner has watched the others without a gap.
     pub watch: Watch,
     pub dozes: bool,
 }
@@ -96,7 +96,6 @@ pub(super) async fn send(connection: &ConnectionState, request: Request) -> Resu
     Ok(Answer { is_on_time, dozes, offset, has_more, late })
 }
 
-/// Runs for as long as the connection exists.
 pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender<Report>) {
     let mut heart = Heart::new();
     while heart.rest(&connection).await.is_some() {
@@ -170,6 +169,7 @@ impl Heart {
             false if self.is_urgent => Look::Many,
             false => Look::Some,
         };
+        // `begin_beat` offers a doze if nothing was fetched since the last heartbeat. A slow or urgent one declines.
         let doze = connection.pulse.begin_beat().filter(|_| look == Look::Some);
         if self.doze.take().is_some() {
             // Redis may have stalled unnoticed during the doze, so watching begins anew.

@@ -47,7 +47,6 @@ impl ConsumedQueues {
         self.queues.sort_by_cached_key(|queue| taken(&queue.name));
     }
 
-    /// Starts to consume a queue, unless the session does already.
     pub(super) async fn subscribe(
         &mut self,
         subscription: &Subscription,
@@ -98,7 +97,6 @@ impl ConsumedQueues {
         Ok(())
     }
 
-    /// Stops consuming a queue, if the session does.
     pub(super) async fn unsubscribe(&mut self, name: &str) -> Result<(), Error> {
         if self.get(name).is_none() {
             return Ok(());

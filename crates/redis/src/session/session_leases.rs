@@ -100,7 +100,7 @@ impl SessionLeases {
             }
             call
         });
-        // Every lease that the script may create is recorded first, in case its answer is lost. `stir` makes an idle
+        // `taken` first records each lease that the script may create, in case its answer is lost. `stir` makes an idle
         // worker resume its heartbeats, which it must do once it may hold leases.
         let ConnectionState { pulse, taken, .. } = &*self.connection;
         let possible =
@@ -113,7 +113,7 @@ impl SessionLeases {
         if answer == Value::Nil {
             return Err(self.connection.reaped());
         }
-        // Only a fetch checks that the owner is registered.
+        // Only a fetch checks that the owner is registered, so only a fetch extends the time in which nobody reaps it.
         if !queues.is_empty() {
             owner::confirm_fetch(&self.connection, asked).await?;
         }

@@ -144,8 +144,7 @@ impl Content {
         }
     }
 
-    /// Adds a value, with a number for its type. The recursion is bounded, because the decoders limit the depth of a
-    /// value.
+    /// Adds a value, with a number for its type. The decoders limit the depth of a value, and so this recursion.
     fn value(&mut self, value: &Value) {
         match value {
             Value::Null => self.hashed.push(0),
@@ -155,8 +154,7 @@ impl Content {
             Value::Float(number) => self.tagged(4, number.to_le_bytes()),
             Value::String(text) => self.tagged(5, text),
             Value::Bytes(bytes) => self.tagged(6, bytes),
-            // An AMQP timestamp, such as that in `x-death`, is hashed as an integer, to match the keys in existing
-            // files.
+            // An AMQP timestamp, as in `x-death`, is hashed as an integer, to match the keys in existing files.
             Value::DateTime(text) => match time::parse(text) {
                 Some(time) if self.is_amqp && time.timestamp_subsec_nanos() == 0 => {
                     self.value(&time.timestamp().into())

@@ -43,8 +43,7 @@ pub(super) struct Pace {
     /// Until when a large task, and one with a rate limit, keep the count at Celery's.
     large_until: Option<Instant>,
     rated_until: Option<Instant>,
-    /// The number of consecutive deliveries that needed no slot, how many of them had limits, and when the last one
-    /// came.
+    /// The number of consecutive deliveries that needed no slot, those of them with limits, and when the last came.
     streak: usize,
     limited: usize,
     streak_at: Option<Instant>,
@@ -79,6 +78,7 @@ impl Pace {
         self.streak >= BACKLOG
     }
 
+    /// How many deliveries of the streak wait for their limits. The prefetch count gets extra places for them.
     pub(super) fn limited(&self) -> usize {
         self.limited
     }
@@ -99,8 +99,7 @@ impl Pace {
         };
     }
 
-    /// Notes the redelivery of a finished task. Thousands usually follow and need no slot, so that is a backlog at
-    /// once.
+    /// Notes the redelivery of a finished task. Thousands usually follow and need no slot, so that is a backlog.
     pub(super) fn note_repeat(&mut self, now: Instant) {
         (self.streak, self.streak_at) = (BACKLOG, Some(now));
     }
@@ -133,6 +132,7 @@ impl Pace {
             self.periods.rotate_right(1);
             self.periods[0] = ended;
         }
+        // `needed` is the most that have ended in one period, and `soon` is what all slots finish within the horizon.
         let needed = self.periods.into_iter().fold(ended, usize::max);
         let soon = self.horizon.as_micros() * facts.slots as u128 / facts.mean.as_micros().max(1);
         let wanted = if needed < FEW { 0 } else { needed.min(soon.try_into().unwrap_or(needed)) };

@@ -1,7 +1,8 @@
 //! Ends the Rust tasks that do not run here: revoked, duplicate, invalid and unknown ones, and those of dead workers.
 //!
 //! The *outbox* repeats a task's last writes until they succeed, if need be in the background. Messages are settled as
-//! soon as it has these writes, because discarding many waiting tasks makes room in a full broker.
+//! soon as it has these writes, because discarding many waiting tasks makes room in a full broker. If a shutdown drops
+//! the writes (`GivenUp`), the request gets no outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +31,7 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(25);
 impl Backend for Arc<Tracer> {
     async fn discard(&self, mut request: Box<Request>, revocation: Revocation) {
         let info = request.info.clone();
-        revocation.tell(&info, &self.counters);
+        revocation.tell(&info, &self.counters); // counts and logs it
         let (size, tracer) = (info.body.data.len(), self.clone());
         let end = async move {
             tracer.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
@@ -97,7 +98,8 @@ impl Backend for Arc<Tracer> {
         Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
     }
 
-    /// Stores some of the ids as revoked, and returns the rest for another call.
+    /// Stores some of the ids as revoked, and returns the rest for another call. `_is_late` (they have waited for an
+    /// outage, and may have run) makes no difference, because no outcome is ever replaced here.
     async fn mark_revoked(&self, mut ids: Vec<String>, _is_late: bool) -> Vec<String> {
         const AT_ONCE: usize = 64;
         let rest = ids.split_off(ids.len().min(AT_ONCE));

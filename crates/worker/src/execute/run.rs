@@ -48,7 +48,6 @@ pub(super) struct Aftermath {
     pub(super) thread: Option<ThreadEnd>,
 }
 
-/// Runs a request and settles it.
 pub(super) async fn run(
     tracer: &Arc<Tracer>,
     finisher: &Arc<Finisher>,
@@ -113,13 +112,14 @@ async fn run_steps(
     }
     // Without `acks_late`, the code runs only when the acknowledgement is sent. Blocking code gets its thread first, and
     // waits there at a gate.
+    // `has_ack_left` means that the acknowledgement has gone to the transport already.
     let awaits_ack = !running.info.policy.acks_late && !running.request.has_ack_left();
     let (open_gate, gate) = (awaits_ack && blocks).then(oneshot::channel).unzip();
     let Some(mut code) = time_limits::start(code, gate, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
     if is_long {
-        running.request.record_and_ack();
+        running.request.record_and_ack(); // writes to the recovery log before it acknowledges an early task
     } else if awaits_ack {
         running.request.ack_now();
     }
@@ -277,8 +277,7 @@ impl Running {
     /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
     fn add_middleware(&self, code: Run, aftermath: &mut Aftermath) -> (Run, bool) {
         let code = match self.span.around_blocking(code) {
-            // A thread goes on after its time limit or a revoke. It holds its permit until it ends, and signals that
-            // end.
+            // A thread outlives its time limit or a revoke. It holds its permit until it ends, and signals that end.
             Run::Blocking(code) => {
                 let ((running, end), permit) = (oneshot::channel(), self.request.keep_permit());
                 aftermath.thread = Some(end);

@@ -80,7 +80,7 @@ impl HeldRequests {
         sessions.push(Arc::downgrade(acks));
     }
 
-    /// The most important kind of settlement that the broker has yet to get on any open session.
+    /// The most important kind of settlement that the broker has yet to get on any session that is not lost (*void*).
     pub(crate) fn owed(&self) -> Owed {
         let sessions = lock(&self.sessions);
         let open = sessions.iter().filter_map(Weak::upgrade).filter(|acks| !acks.is_void());
@@ -164,11 +164,11 @@ impl HeldRequests {
                 }
             }
         }
+        // `redelivered` returns whether the history knows that the task has run.
         if history.redelivered(key) { Recognized::Finished(ack) } else { Recognized::New(ack) }
     }
 
-    /// The number of requests that count towards the prefetch limit: they are not acknowledged, and do not wait for
-    /// their ETA.
+    /// The number of requests that count towards the prefetch limit: neither acknowledged nor waiting for their ETA.
     pub(crate) fn unsettled(&self) -> usize {
         let counts = |info: &RequestInfo| !info.is_settled() && info.progress.stage() != Stage::Scheduled;
         lock(&self.held).iter().filter(|entry| counts(&entry.0)).count()
@@ -213,7 +213,6 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Notes that its message goes back to the queue.
     pub(crate) fn returned(&self) {
         self.requests.returned.add(&self.info.headers);
     }
@@ -264,7 +263,6 @@ impl Listing {
         redelivery(run, self.info.policy.ack_mode(), connection)
     }
 
-    /// Adds its message to the history of acknowledgements.
     fn remember(&self, acknowledgement: &Acknowledgement) {
         let Some(key) = self.info.key else { return };
         let newest = self.requests.find(&self.info.headers.id);

@@ -120,7 +120,7 @@ impl RequestInfo {
     /// Notes that this run may have sent its retry already. If the worker dies now, others must not fail an early task.
     pub fn note_retry(&self) {
         if !self.policy.acks_late {
-            self.progress.spare();
+            self.progress.spare(); // closes its record in the recovery log
         }
     }
 
@@ -152,7 +152,7 @@ impl RequestInfo {
             self.send_received();
         }
         if !matches!(state, TaskState::Received | TaskState::Started) {
-            self.progress.conclude(state);
+            self.progress.conclude(state); // any other state is its outcome
         }
         if let Some(measurement) = &self.measurement {
             measurement.count(state, self.progress.arrived(), self.progress.started());

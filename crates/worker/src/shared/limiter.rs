@@ -152,7 +152,7 @@ impl Limiter {
         let mut outbox = lock(&self.outbox);
         if outbox.retries.len() < MAX_RETRIES {
             outbox.retries.push((info.headers.id.clone(), if will_run { wait + RETRY_GAP } else { 0.0 }));
-            self.permits.changed.notify_one();
+            self.permits.changed.notify_one(); // wakes the keeper
         }
     }
 

@@ -24,8 +24,7 @@ use crate::text::counted;
 const LEVEL: f64 = 0.01;
 /// The rise in the share of failed runs that a pass rules out.
 const CLEAR_RISE: f64 = 0.1;
-/// A trouble is suspicious if it is this many times as frequent in the new group, and its uncorrected p-value is this
-/// low.
+/// A trouble is suspicious if it is so many times as frequent in the new group, with so low an uncorrected p-value.
 const SUSPICIOUS_RATIO: u64 = 3;
 const SUSPICIOUS_CHANCE: f64 = 0.005;
 /// A name with fewer runs in either group is untested, unless they rule out a clear rise.

@@ -163,6 +163,7 @@ pub(super) async fn add_consumer(
 ) -> Answer {
     let queue = known(&site.monitor, &worker).and(request.required("queue"))?;
     let failure = format!("Failed to add '{queue}' consumer to '{worker}' worker");
+    // Refuses a queue that a worker of another deployment consumes.
     check_free_queue(&site.monitor, queue).await.map_err(|error| refusal(&failure, error))?;
     message(&control(&site.monitor, (&worker, "add_consumer"), [("queue", queue.into())], &failure).await?)
 }

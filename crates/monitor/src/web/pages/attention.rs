@@ -108,6 +108,7 @@ fn of_schedule(schedule: &Schedule) -> Vec<Finding> {
     if let Some(note) = celeriac_beat::operations::disagreement(entries.iter().map(|entry| &entry.record)) {
         all.push(finding("warning", [&note, "", ""], "/schedule"));
     }
+    // A foreign scheduler keeps its entries itself, as that of django-celery-beat does.
     if schedule.foreign.iter().any(Foreign::has_stopped)
         || entries.iter().any(|entry| entry.state() == "stopped")
     {

@@ -76,8 +76,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a value that marshal has no type for. Python sends it as a frozenset whose only item is kombu's JSON, as
-    /// bytes.
+    /// Reads a value that marshal has no type for. Python sends a frozenset with one item: kombu's JSON, as bytes.
     fn json(&mut self) -> Option<Value> {
         if (self.count().ok()?, self.byte().ok()?) != (1, code::BYTES) {
             return None;

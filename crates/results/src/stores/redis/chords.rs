@@ -155,7 +155,7 @@ impl Chords {
             .await
     }
 
-    /// Extends the claim, and waits while another worker has it. Returns false if the body was called meanwhile.
+    /// Extends the claim, and waits while another worker has it (`Taken`). Returns false if the body was called.
     pub(super) async fn renew(&self, group: &str, claimant: &str) -> Result<bool, Error> {
         let add_arguments = |call: &mut Cmd, _| {
             call.arg(1).arg(self.keys.group(group, ".c")).arg(claimant).arg(CHORD_CLAIM.as_secs());
@@ -175,6 +175,7 @@ impl Chords {
     async fn header(&self, group: &str, saved: Vec<u8>, count: usize) -> Result<Claim<ChordHeader>, Error> {
         let mut read = redis::cmd(if self.settings.chord_ordered { "ZRANGE" } else { "LRANGE" });
         read.arg(self.keys.group(group, ".j")).arg(0).arg(-1);
+        // `denial::run` runs a command, and names it and its keys in the error if Redis's ACL refuses it.
         let parts = denial::run(&self.connection, &read).await?;
         let parts = parts.into_sequence().map_err(|other| invalid(group, &other))?;
         let settings = self.settings.for_parts();

@@ -17,8 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::offers::Pending;
 use crate::shared::Consumer;
 
-/// How long an answer may take. Without one from the result store, the holder is assumed to have ended, so the call
-/// runs.
+/// How long an answer may take. Without one from the result store, the holder counts as ended, so the call runs.
 const ANSWER: Duration = Duration::from_secs(20);
 /// `rpc://` cannot be asked for a result, so the call waits this long instead: a holder whose caller has got the result
 /// frees its key within this time.
@@ -39,11 +38,11 @@ pub(super) struct Holders {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     HasEnded,
+    /// Whether the holder's retry waits in the broker for its ETA.
     HasCountdown,
 }
 
-/// The calls that ask the same about one holder. An answer holds only for the calls that came before the question was
-/// sent.
+/// The calls that ask the same about one holder. An answer holds only for calls that came before its question.
 #[derive(Default)]
 struct Question {
     /// The question that is under way, with its calls.

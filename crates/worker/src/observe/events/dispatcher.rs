@@ -159,11 +159,10 @@ impl Dispatcher {
     /// # Errors
     /// Those of [`PublisherConnection::publish_to`].
     pub async fn publish(&self, kind: impl Into<Cow<'static, str>>, fields: Map) -> Result<(), Error> {
-        self.publish_now(kind.into(), fields, false).await.map(drop)
+        self.publish_now(kind.into(), fields, /* mandatory */ false).await.map(drop)
     }
 
-    /// Publishes an event now, perhaps on behalf of another worker. Without `clock`, the own logical clock
-    /// advances.
+    /// Publishes an event now, perhaps on behalf of another worker. Without `clock`, the own logical clock advances.
     pub(crate) async fn publish_as(
         &self,
         hostname: &str,
@@ -177,7 +176,7 @@ impl Dispatcher {
         }
         let event = Event { hostname: hostname.to_owned(), pid, ..self.event(kind.into(), clock, fields) };
         let routing_key = event.routing_key();
-        self.transmit(hostname, &routing_key, event.into_value(), false).await.map(drop)
+        self.transmit(hostname, &routing_key, event.into_value(), /* mandatory */ false).await.map(drop)
     }
 
     /// Publishes an event now. For a `mandatory` one, it returns whether any queue received it.
@@ -222,9 +221,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends collected events until [`end`](Self::end) is called, then the rest within a time limit, because
-    /// the broker may accept nothing. Events that were collected while the broker was unavailable are sent
-    /// first.
+    /// Sends collected events until [`end`](Self::end) is called, then the rest within a time limit, because the broker
+    /// may accept nothing. Events that were collected while the broker was unavailable are sent first.
     pub(crate) async fn run(&self) {
         self.soon.notify_one();
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -289,7 +287,7 @@ impl Dispatcher {
                 Value::List(events.iter().cloned().map(Event::into_value).collect()),
             ),
         };
-        self.transmit(&self.hostname, &routing_key, body, false).await?;
+        self.transmit(&self.hostname, &routing_key, body, /* mandatory */ false).await?;
         batch.sent();
         Ok(())
     }
@@ -327,7 +325,6 @@ fn counted(routing_key: &str) -> Cow<'static, str> {
     }
 }
 
-/// Sends the last events within a time limit.
 async fn last(flush: impl Future<Output = Result<(), Error>>) {
     match tokio::time::timeout(LAST_TIMEOUT, flush).await {
         Ok(Ok(())) => {}

@@ -46,8 +46,7 @@ pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendErr
 /// Iterates over the tasks of steps that never run, as far as a client or a chord may wait for them. It leaves out the
 /// headers of chords.
 pub(super) struct Unreached {
-    /// The steps to visit, each with the body of the chord that it is a part of. A group's members share one copy of
-    /// it.
+    /// The steps to visit, each with the body of the chord that it is a part of. A group's members share one copy.
     pending: Vec<(Signature, Option<Arc<Value>>)>,
 }
 
@@ -95,6 +94,7 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut options = chain.options;
     let mut steps = with_chords(splice(chain.kwargs.remove("tasks"), "chain", depth)?, depth)?;
     if let Some(last) = steps.last_mut() {
+        // `change_end` edits the options of the step, or of its body if it is a chord. `fill` sets only a missing one.
         let (id, link) = (options.remove("task_id"), options.remove("link"));
         change_end(last, &mut |end| {
             // The id of a chain is the id of its last task.
@@ -117,7 +117,7 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let Some(mut first) = later.pop() else {
         return Ok(Opened::Group { members: Vec::new(), args: Vec::new(), outer_body: None });
     };
-    continue_with(&mut first.options, Some(list(later)));
+    continue_with(&mut first.options, Some(list(later))); // appends to its option `chain`
     for (key, value) in options {
         first.options.insert(key, value);
     }
@@ -182,8 +182,7 @@ fn open_chord(mut chord: Signature, depth: usize) -> Result<Opened, SendError> {
     for member in splice(header.kwargs.remove("tasks"), "group", depth)? {
         match last_task(&member, depth)? {
             None => {} // a member without tasks is left out
-            // A member that ends with a group gets a step that collects the group's results, so that it counts as one
-            // part.
+            // A member that ends with a group gets a step that collects the results, so that it counts as one part.
             Some(last) if is(&last, "group") => members.push(chain(vec![member, accumulate(Some(&last))])),
             Some(_) => members.push(member),
         }

@@ -109,8 +109,7 @@ impl Records {
         self.by_serial.is_empty() && !self.has_leftovers
     }
 
-    /// Closes the records that the log no longer needs, and returns those that have to be written, with their serial
-    /// numbers.
+    /// Closes the records that the log no longer needs, and returns those to write, with their serial numbers.
     pub(crate) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, mut closed, now) = (Vec::new(), Vec::new(), Instant::now());
         self.by_serial.retain(|serial, Own { info, written, facts }| {
@@ -119,8 +118,8 @@ impl Records {
                 *written = None;
             }
             let state = match info.progress.end() {
-                // A spared task still runs, but no other worker may fail it. So its record is closed as after an
-                // orderly end.
+                // A *spared* task is an early one that still runs, but may have sent its retry. No other worker may
+                // fail it, so its record is closed as after an orderly end.
                 None if !info.progress.is_spared() => State::Open,
                 None | Some(End::Orderly) => {
                     self.has_leftovers |= is_leftover(info);

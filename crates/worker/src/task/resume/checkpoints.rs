@@ -128,8 +128,7 @@ impl Checkpoints {
             })
         };
         let ((found, has_ended), source) = loop {
-            // If the store fails, a first run starts without it. A later run waits for the store, or until it has to
-            // stop.
+            // If the store fails, a first run starts without it. A later run waits for it, or until it has to stop.
             match (self.tolerate("read", read()).await, (self.ask)(self.began.elapsed(), false)) {
                 (Some(found), _) => break found,
                 (None, _) if self.message.is_first() => return None,
@@ -155,6 +154,7 @@ impl Checkpoints {
             }
             Some(mut found) => {
                 found.call.clone_from(&self.call);
+                // The sender's random token tells this call from others with the same id and arguments.
                 found.sender = message.token().map(str::to_owned).or(found.sender);
                 lock(&self.state).record = found;
                 tracing::info!("Task {self:?} continues from its checkpoint");
@@ -180,6 +180,7 @@ impl Checkpoints {
 
     pub(crate) async fn start_over(&self) -> Result<(), CheckpointError> {
         self.unless_stopped()?;
+        // The empty record keeps its sender, and gets a new idempotency key (`None`).
         self.change(false, |record| *record = Record::new(&self.call, None, record.sender.take())); // no progress
         if !self.save(/* is_final */ false).await && !lock(&self.state).is_closed {
             return Err(CheckpointError(
@@ -239,11 +240,12 @@ impl Checkpoints {
                 (state.record.clone(), state.revision, state.has_advanced, state.stored.is_some())
             }
         };
-        record.message = self.message.number();
+        record.message = self.message.number(); // its retries and handovers, which rise with each later message
         let write = async {
             let (found, was_final) = store.read(id).await?;
             let is_later = |found: Record| found.call == self.call && found.message > self.message.number();
-            // A retry or a handover of this call has written since this run did, so this run gives way to it.
+            // A retry or a handover of this call has written since this run did, so this run gives way to it. An id
+            // that is not random may be reused, so its record may be of another call.
             if has_written && self.message.has_random_id() && found.is_some_and(is_later) {
                 let state = &mut *lock(&self.state);
                 (state.stop, state.is_closed) = (Some(Stop::Superseded), true);
