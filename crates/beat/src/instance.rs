@@ -43,7 +43,6 @@ const RELISTING: (Duration, Duration) = (Duration::from_secs(15), Duration::from
 /// The pause between two of the heartbeats that tell monitors of a Python scheduler class.
 const HEARTBEAT: Duration = Duration::from_secs(30);
 
-/// Whether the instance should stop.
 #[derive(Clone)]
 pub(crate) struct Stop(watch::Receiver<bool>);
 

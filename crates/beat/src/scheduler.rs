@@ -38,7 +38,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// How long a stopping leader waits for the ledger, in order to record there that its version has stopped.
 const SIGN_OFF: Duration = Duration::from_millis(400);
 
-/// A run to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     /// The index of its entry.
@@ -97,7 +96,6 @@ impl Ready {
 }
 
 impl Scheduler {
-    /// A scheduler that has started now.
     pub fn new(instance: &Instance, entries: Vec<Entry>, rules: Rules, sender: Arc<dyn Sender>) -> Self {
         let timetable = Timetable::new(&instance.app, entries, rules, now());
         let (ledger, status) = (ledger_name(&instance.app, /* election */ ""), instance.status.clone());
@@ -189,6 +187,7 @@ impl Scheduler {
                 tracing::info!("beat: Leaving {:?} to an instance that has a newer form of it.", record.name);
             }
         }
+        // Names the entries that instances have defined differently for longer than a deploy takes.
         let lasting = disagreement(self.timetable.records());
         if let Some(text) = lasting.as_ref().filter(|_| lasting != self.disagreement) {
             tracing::warn!("beat: {text}");

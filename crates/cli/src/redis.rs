@@ -103,7 +103,6 @@ fn show(report: &Report, fix: bool, done: &[String]) {
     }
 }
 
-/// Prints a table, or nothing without rows.
 fn table(head: &[String], rows: impl Iterator<Item = Vec<String>>) {
     let mut table = vec![head.to_vec()];
     table.extend(rows.map(|row| row.iter().map(|cell| clean(cell)).collect()));

@@ -80,7 +80,6 @@ impl Client {
         }
     }
 
-    /// Calls a method once.
     pub(crate) async fn attempt<Q, R>(
         &self,
         method: &'static str,

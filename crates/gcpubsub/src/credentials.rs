@@ -63,7 +63,6 @@ impl Credentials {
         credentials.headers().await.map(|_| credentials)
     }
 
-    /// The headers that authenticate a call.
     pub(crate) async fn headers(&self) -> Result<HeaderMap, String> {
         // Google's crate never recovers from a refusal or from a request without an answer, so its state is dropped.
         self.current_headers().await.map_err(|reason| {

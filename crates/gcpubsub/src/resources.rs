@@ -118,7 +118,6 @@ impl Resources {
         Ok(())
     }
 
-    /// Asks the service for the subscription of a queue.
     pub(crate) async fn fetch(&self, queue: &str) -> Result<Arc<Subscription>, Error> {
         self.known().cache.remove(queue);
         let found = self.client.call(api::GET_SUBSCRIPTION, Resource { path: self.path(queue) }).await?;

@@ -80,7 +80,6 @@ impl Cluster {
         self.online > SMALL
     }
 
-    /// How many workers consume each queue.
     pub(crate) fn consumers(&self) -> BTreeMap<&String, usize> {
         let mut consumers = BTreeMap::new();
         self.online()
@@ -115,6 +114,7 @@ impl Cluster {
             _ => return,
         }
         // Heartbeats alone prove no restart: during a rolling deploy, two processes with one name may beat in turn.
+        // That cannot be so if the old process has sent none, and so has no `interval`.
         let shows_restart =
             event.subject() == "online" || known.is_some_and(|worker| worker.interval().is_none());
         if is_other_process && is_online && shows_restart {

@@ -254,7 +254,6 @@ async fn rehearse(
     Ok(writeln!(out, "Would {verb} {}.", counted(selection.count() - guard.held.len() as u64, "task"))?)
 }
 
-/// The next selected task, unless the command is interrupted.
 async fn next(
     reader: &mut Reader,
     selection: &mut Selection<'_>,

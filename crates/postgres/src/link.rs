@@ -56,7 +56,7 @@ impl Link {
         tokio::spawn(async move {
             let reason = tokio::select! {
                 ended = end.wait_for(Option::is_some) => ended.ok().and_then(|reason| reason.clone()),
-                reason = Link::until_dead(&weak) => reason,
+                reason = Link::until_dead(&weak) => reason, // it probes a silent server (`silence.rs`)
             };
             if let Some(link) = weak.upgrade() {
                 link.end(Error::Lost(reason.unwrap_or_default()));
@@ -109,7 +109,6 @@ impl Link {
         self.session().is_ok_and(|session| !session.client.is_closed())
     }
 
-    /// Waits until it has ended, and returns the reason.
     pub(crate) async fn ended(&self) -> Error {
         let mut state = self.state.subscribe();
         let ended = state.wait_for(Result::is_err).await;

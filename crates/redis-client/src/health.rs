@@ -74,7 +74,7 @@ impl HealthCheck {
                 let mut commands = commands.clone();
                 async move { redis::cmd("PING").exec_async(&mut commands).await }
             };
-            self.until_dead(&traffic, false, ping).await;
+            self.until_dead(&traffic, /* is_subscriber */ false, ping).await;
         };
         server.open(timeout, config, check).await
     }
@@ -89,7 +89,7 @@ impl HealthCheck {
                 let mut sink = own.clone();
                 async move { sink.ping::<()>().await }
             };
-            self.until_dead(&traffic, true, ping).await;
+            self.until_dead(&traffic, /* is_subscriber */ true, ping).await;
         };
         Ok((sink, messages.take_until(dead).boxed()))
     }

@@ -111,7 +111,6 @@ impl Sdk {
     }
 }
 
-/// The same client with another timeout for each attempt of a request.
 pub(crate) fn with_timeout(client: &aws_sdk_sqs::Client, timeout: Duration) -> aws_sdk_sqs::Client {
     let timeouts = client.config().timeout_config().map(TimeoutConfig::to_builder).unwrap_or_default();
     let timeouts = timeouts.operation_attempt_timeout(timeout).build();

@@ -130,6 +130,7 @@ impl Monitor {
         self.consumer.get()?.upgrade()
     }
 
+    /// `Some` while results keep getting lost, with the time for which the store has refused them.
     fn dropping_results(&self) -> Option<Duration> {
         self.children.get()?.dropping_results()
     }
@@ -171,7 +172,7 @@ pub struct NotHealthy(String);
 impl Health {
     pub(crate) fn new() -> Self {
         // The timeout is for child processes, which native tasks do not have.
-        Health(Arc::new(Monitor::new(Duration::MAX, true)))
+        Health(Arc::new(Monitor::new(Duration::MAX, /* measures_tasks */ true)))
     }
 
     /// Answers a probe. For a worker in Rust, [`Probe::Ready`] says most: the broker delivers, and the worker consumes.

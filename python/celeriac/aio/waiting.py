@@ -40,7 +40,7 @@ async def wait(
         assert_will_not_block()
     if isinstance(result, str) and app is not None:
         began = monotonic()
-        # To create a backend may connect to its database.
+        # Creating a backend may connect to its database, so one thread does that, which all waits of the app share.
         result = await shared((wait, app), lambda: Threads(1)).call(partial(_by_id, app, result), timeout, TIMED_OUT)
         timeout = timeout and timeout - (monotonic() - began)
     if not isinstance(result, (AsyncResult, ResultSet)):
@@ -49,7 +49,7 @@ async def wait(
     # The parents in a chain are watched only for a failure. `missing` has the members whose values are needed.
     watched = [member for member in members(result, with_parents=propagate) if not member.ignored]
     missing = {id(member) for member in members(result) if not member.ignored}
-    answer = Answer()
+    answer = Answer()  # a future that any thread can complete with `give`; the first value counts
 
     def arrive(member: Any, outcome: Outcome) -> None:
         """Takes one task's outcome. The answer is the first member that has failed, or `None` once all have ended."""
@@ -81,6 +81,7 @@ async def wait(
 
 
 def _by_id(app: Celery, task_id: str) -> Any:
+    """A result that has no subscription. `detach` marks that by wrapping the backend in `Detached`."""
     with unsubscribed(app.backend):
         return detach(app.AsyncResult(task_id))
 
@@ -92,6 +93,7 @@ def _value(result: Any) -> Any:
 
 
 def _watcher(result: Any) -> Watcher:
+    """What waits for outcomes at the backend: by a reply queue, a Redis subscription, or polling."""
     # An id that the store refuses would fail the lookup for all other waiters too.
     if not result.id or not str(result.id).isprintable():
         raise ValueError(f"{result.id!r} is not the id of a task")

@@ -39,7 +39,7 @@ class SharedScheduler(beat.Scheduler):
         self.captured: list[Message] = []
         self.error: BaseException | None = None
         super().__init__(**options)
-        self.capturing = capturing(self, self.captured.append)
+        self.capturing = capturing(self, self.captured.append)  # a producer that collects instead of sending
 
     def setup_schedule(self) -> None:
         for name, fields in self.app.conf.beat_schedule.items():
@@ -55,7 +55,7 @@ class SharedScheduler(beat.Scheduler):
         if self.link is None or self.has_changed():
             self.link = self.connect()
         if "last_runs" in self.link.heard:
-            with self.link.busy():
+            with self.link.busy():  # delays SIGTERM and SIGINT
                 self.save(self.link.heard.pop("last_runs"))
         if "standalone" in self.link.heard:
             self.run_standalone(self.link.heard["standalone"])
@@ -93,6 +93,7 @@ class SharedScheduler(beat.Scheduler):
             start = given and entries.micros(given)
             if last_run and last_run[1] == 0:  # without a run, the time is only that of the entry's creation
                 start, last_run = last_run[0], ()
+            # The route's digest tells apart deployments with equal entries. Commands select entries by the queue.
             destination = entries.destination(entry), queue_of(self.app, vars(entry))
             return (entries.text(name), *entries.describe(entry), *destination, start, *last_run)
         except Exception as error:

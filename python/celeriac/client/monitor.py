@@ -33,11 +33,11 @@ def run(app: Any, words: list[str], beat_name: Any) -> None:
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, lambda signum, _: signals.append(signum))
     link = Link("monitor-messenger", facts(app, words, beat_name), get_logger("celeriac.monitor"))
-    Answers(app).attach(link)
+    Answers(app).attach(link)  # lets the app answer the messenger's questions
     while link.is_open and not signals:
         link.serve(0.2)
     link.close()
-    if not signals:
+    if not signals:  # `heard` has the messenger's last message of each kind; `standalone` says why it cannot work
         sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
     sys.exit(0 if words[0] == "monitor" else 128 + signals[0])  # a signal is the normal end only of `monitor`
 
@@ -55,7 +55,7 @@ def purge_limited(app: Any, queues: Iterable[str]) -> bool:
 
 
 def facts(app: Any, words: list[str], beat_name: Any) -> Any:
-    """The messenger's start message, which describes the app (`crates/python/src/client/start.rs`)."""
+    """The messenger's start message (`crates/python/src/client/start.rs`). Each `[]` collects warnings, unread."""
     return plain({
         **setting_facts(app, []),
         "celeriac": celeriac.__version__,

@@ -24,7 +24,8 @@ def is_called_by_celery(task: Any) -> bool:
     """Whether Celery calls it as a task, as an errback or for `map`. Any other caller gets the coroutine."""
     request = traced_request(requests_of(task)) if _task_stack.top is task else None
     if request is not None:
-        # Under a foreign tracer, only the pool asyncio or `awaited_by="worker"` makes the worker await it.
+        # A tracer runs the task (`request` is `None` if there are only direct calls). Unless that is Celery's own,
+        # the worker awaits it only with `celeriac_awaits_all`, which the pool asyncio or `awaited_by="worker"` sets.
         if not (task.celeriac_awaits_all or is_in_celerys_tracer()):
             return False
         # `celeriac_is_awaited` means that the worker awaits an `async def __call__`, which awaits the function itself.

@@ -116,9 +116,10 @@ def may_have_state(task: Any) -> bool:
     """Whether the app may keep something for the task's functions in this thread, which has a loop of its own."""
     if connections.are_configured():  # with Django, the coroutine or a view around it may choose a tenant
         return True
-    if threading.current_thread() is threading.main_thread() and has_process_hook():
+    if threading.current_thread() is threading.main_thread() and has_process_hook():  # of `worker_process_init`
         return True
-    return any(map(has_code_around, {task, *_task_stack.stack}))  # the stack has the tasks around an eager call
+    # Whether synchronous code of the app, such as a hook, runs around the task, or around one that calls it eagerly.
+    return any(map(has_code_around, {task, *_task_stack.stack}))
 
 
 @contextmanager

@@ -56,7 +56,7 @@ class Deferred:
     """The results that one child has sent to Redis, and whose outcome the messenger does not know yet."""
 
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
-        require_stock(trace, "build_tracer", "fast_trace_task")
+        require_stock(trace, "build_tracer", "fast_trace_task")  # raises if the app has patched them
         require_stock(type(backend.app.loader), "on_process_cleanup")
         self.backend, self.path, self.page = backend, path, page
         self.rules = Rules(backend, path, page)
@@ -96,7 +96,7 @@ class Deferred:
         else:
             self.rules.paused_until = monotonic() + PAUSE
         if isinstance(reply, redis.ResponseError):
-            redis_states.notice_refusal(self.path, reply)
+            redis_states.notice_refusal(self.path, reply)  # turns the fast path off unless the error is transient
 
     def outcomes(self, flush: Callable[[], None], wait: bool) -> Iterator[tuple[Any, ...]]:
         """Yields the answers for ended writes, between jobs. Before it may block, `flush` sends earlier answers."""
@@ -122,7 +122,7 @@ class Deferred:
                 flush()
             if needed > 0 or now - self.last_poll > POLL_INTERVAL:
                 self.last_poll = now
-                pipeline.read(needed)
+                pipeline.read(needed)  # waits for `needed` replies if that is positive, and takes all that have arrived
 
     def is_due(self) -> bool:
         """Whether a write still lacks its second answer. The pipeline keeps its connection while replies are due."""
@@ -137,14 +137,14 @@ class Deferred:
                 for fd in (other, self.pipeline.connection._sock.fileno()):
                     poll.register(fd, wire.POLLIN)
                 poll.poll(TRUST * 1000)
-                self.last_poll = 0.0
+                self.last_poll = 0.0  # the next `read_replies` reads at once
 
     def finish(self, write: Write) -> Any:
         """Stores a result in Celery's way, and returns the job's second answer. A store's error fails the task."""
         try:
             with ending.of(self.backend.app, write.task.name, write.request.id), as_current(write.task, write.request):
                 try:
-                    self.backend.mark_as_done(write.request.id, write.result, write.request, True)
+                    self.backend.mark_as_done(write.request.id, write.result, write.request, True)  # `store_result`
                 except Exception as error:
                     traced = (1, store_failure(write.task, write.request, error), None)  # failed, value, run time
                     # The arguments: the token, whether the tracer has returned, its value, the start, the memory used.

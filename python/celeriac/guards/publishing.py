@@ -2,7 +2,8 @@
 
 These belong to their task's *end*. If one fails, the task's `Ending` keeps it for a later attempt (`ending.py`).
 `end.is_writing` says that the running code belongs to the end, and `end.holds()` that `celeriac_hold_results` is on, so
-that writes wait through any outage. `ending.unhurried` calls a function with the task's time limits paused.
+that writes wait through any outage. `ending.unhurried` calls a function with the task's time limits paused,
+and `ending.calling` as a part of the end. `sends` records unconfirmed messages, for which a redelivered task reruns.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def install(packets: wire.Packets | None) -> None:
         for fields in (kwargs.get("headers"), *args[:1]):  # protocol 1 has them in the body
             if isinstance(fields, dict) and fields.get("retries") and "task" in fields:
                 announce_retry(fields.get("id"), fields.get("eta"))
-                retries.note_sent(fields.get("id"), fields.get("eta"))
+                retries.note_sent(fields.get("id"), fields.get("eta"))  # a `RETRY` state is outdated after its ETA
         return original_publish(producer, *args, **kwargs)
 
     def _publish(producer: Any, *arguments: Any) -> Any:
@@ -118,7 +119,7 @@ def send_or_keep(end: Ending, producer: Any, publish: Any, arguments: tuple[Any,
             if not may_wait(end, connection, failure, has_connected):
                 raise
             error = failure
-        if not isinstance(error, confirms.Blocked):
+        if not isinstance(error, confirms.Blocked):  # a connection that RabbitMQ's alarm blocks stays open
             with suppress(Exception):
                 connection.collect()
             producer.revive(connection)
@@ -129,15 +130,16 @@ def send_or_keep(end: Ending, producer: Any, publish: Any, arguments: tuple[Any,
 def is_of_app(app: Any, connection: Any) -> bool:
     """Whether the connection leads to the app's broker. A call may name a connection to another one."""
     own = app.pool.connection
+    # `_dirty` has the pool's connections that are in use, and `alt` a connection's failover URLs.
     return connection in app.pool._dirty or (connection.alt, connection.as_uri()) == (own.alt, own.as_uri())
 
 
 def may_wait(end: Ending, connection: Any, error: Exception, has_connected: bool) -> bool:
     """Whether a failed message may be sent later. Without `celeriac_hold_results`, only where Celery's worker exits."""
-    if reachability.is_full(error) or reachability.is_from_replica(error):
+    if reachability.is_full(error) or reachability.is_from_replica(error):  # Redis is out of memory, or is a replica
         return True
     is_lost = isinstance(error, connection.connection_errors) and not isinstance(error, (FrameError, FrameSyntaxError))
-    is_refused = reachability.is_refused_for_now(error) or reachability.is_moved(error)
+    is_refused = reachability.is_refused_for_now(error) or reachability.is_moved(error)  # Redis Cluster's `MOVED`
     return end.holds() and (is_lost or is_refused or not has_connected)
 
 

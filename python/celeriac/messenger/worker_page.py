@@ -48,7 +48,7 @@ def note_drop(task_id: Any, is_refusal: bool) -> None:
     now, task = monotonic_ns(), crc32(ascii(task_id).encode())
     if not (is_refusal and fields[HAS_STORED]):
         fields[REFUSED] = 0
-    elif not (fields[DROPS] and fields[REFUSED]):
+    elif not (fields[DROPS] and fields[REFUSED]):  # the first refusal of a series
         fields[REFUSED] = now
     is_new = not fields[DROPS] or fields[DROPPED_TASK] != task
     fields[DROPPED], fields[DROPPED_TASK] = now, task

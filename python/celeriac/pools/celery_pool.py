@@ -30,7 +30,7 @@ logger = get_logger("celery.worker.consumer.consumer")
 
 
 def report_stacks(**_: Any) -> None:
-    REPORTER.start()
+    REPORTER.start()  # a thread that tells the messenger the stacks of running tasks
 
 
 def send_as_consumer(send: Callable[..., Any], /, sender: Any, **arguments: Any) -> Any:
@@ -51,7 +51,7 @@ class CeleryPool(Runner):
         classes = str(worker.pool_cls.__mro__)
         if worker.pool_cls.is_green or "celery.concurrency.thread." in classes or "celery.concurrency.solo." in classes:
             self.pool.apply_async = partial(self.apply_watched, self.pool.apply_async)
-        guards.guard_tracers(self.pool)
+        guards.guard_tracers(self.pool)  # so that each task's last writes outlast an outage (`guards/ending.py`)
         self.strategies: dict[str, Callable[..., Any]] = {}
         #: The unfinished requests by their *tokens*, the messenger's numbers. Each has its `Delivery` in
         #: `message.actions`.
@@ -177,7 +177,7 @@ class CeleryPool(Runner):
             maintain()
 
     def on_stop(self, cold: bool) -> None:
-        """Stops the pool. A cold shutdown cancels the running requests, but lets a strategy's own pool calls finish."""
+        """A cold shutdown cancels all requests. If that succeeds, a custom strategy's own pool calls may finish."""
         self.quiet()
         self.is_running = False
         if cold or state.should_terminate:
@@ -230,7 +230,7 @@ class Delivery:
     def __init__(self, token: int) -> None:
         self.token = token
         self.has_started = self.is_abandoned = False  # once abandoned, it tells the messenger nothing more
-        self.on_dropped: Callable[[], Any] = lambda: None
+        self.on_dropped: Callable[[], Any] = lambda: None  # removes its request from `CeleryPool.requests`
 
     def start(self, pid: int) -> None:
         self.has_started = True

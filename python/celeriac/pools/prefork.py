@@ -43,7 +43,7 @@ class Prefork(Runner):
     def create_process(self, index: int, fds: list[int]) -> int:
         if not self.has_forked:
             self.has_forked = True
-            fast.before_fork(self.worker)
+            fast.before_fork(self.worker)  # imports once what every child would import
             share_memory()
         target = child.Worker(self.worker, fds, os.getpid())
         # The child calls `let_go`, which closes the pidfds that it inherits for the other processes.

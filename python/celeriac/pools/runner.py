@@ -31,7 +31,6 @@ class Runner:
     def __init__(self, worker: Any, name: str) -> None:
         self.worker = worker
         self.app = worker.app
-        #: The name of the pool.
         self.name = name
         #: What the app sees as `worker.pool`.
         self.pool: Any = proxies.Pool(worker)
@@ -45,7 +44,7 @@ class Runner:
         """Starts the pool. The worker is set up by then, but its steps have not started."""
 
     def wait_for(self, call: Any) -> bool:
-        """Waits for a coroutine on the pool's own loop. Without one it returns false, and this thread runs it."""
+        """Awaits a coroutine on the pool's loop. Without one: false, so this thread runs it. Green pools raise."""
         return coroutines.refuse_if_green(self.worker.pool_cls, call)
 
     def prepare_coroutines(self) -> None:
@@ -88,12 +87,12 @@ class InMainProcess(Runner):
         socket, page = fds
         self.packets = packets = wire.Packets(socket)
         os.register_at_fork(after_in_child=packets.close)
-        guards.install(self.app, packets)
+        guards.install(self.app, packets)  # patches of Celery for safety; `fast` has those for speed
         # In a test process, fast paths would outlast the worker, and bypass the mocks of later tests.
         if not self.worker.is_embedded:
             fast.install(self.app, packets)
         self.take_jobs(packets, page)
-        REPORTER.start()
+        REPORTER.start()  # a thread that tells the messenger the stacks of running tasks
         packets.send(("up", os.getpid()))
         return os.getpid()
 

@@ -25,7 +25,7 @@ from .topology import Topology, in_exclusive_use
 
 #: After this many seconds without a poll, the lease lapses: others end its consumers and its temporary queues.
 LAPSES_AFTER = 60.0
-SHORTEST_LEASE = 7.5
+SHORTEST_LEASE = 7.5  # `lapses_after` follows the visibility timeout, but not below this
 #: A longer empty poll shows a server in trouble, as behind an old snapshot. The next waits four times as long.
 SLOW = 0.1
 LONGEST_REST = 1.6
@@ -72,7 +72,7 @@ class Owner:
             self.subscriptions = [one for one in self.subscriptions if one is not subscription]
             self.needs_heir = True
             raise
-        if subscription not in self.subscriptions:
+        if subscription not in self.subscriptions:  # `enter` has removed it after a refusal
             subscription.inbox.raise_error()
 
     def unsubscribe(self, subscription: Subscription) -> None:
@@ -94,7 +94,10 @@ class Owner:
         return delivery.id is not None and self.held.get(delivery.id) is delivery
 
     def wake(self, queue: str, quiet: float = 0) -> bool:
-        """Makes a poll of the queue due, or of all for "", and again after `quiet` seconds. True if one is consumed."""
+        """Makes a poll of the queue due, or of all for "". True if one is consumed.
+
+        The server sends no further notification for `quiet` seconds, so another poll follows then.
+        """
         woken = [one for one in list(self.subscriptions) if queue in ("", one.queue)]
         for subscription in woken:
             subscription.pace.wake(monotonic(), quiet)
@@ -154,7 +157,7 @@ class Owner:
     def wanted(self, now: float, only: Window | None) -> tuple[list[Subscription], list[Request]]:
         """The subscriptions that are nearly due and have room, and a request for each, in `queue_order_strategy`.
 
-        Those that share a channel's prefetch count are adjacent, and only the first of them names the room.
+        Those that share a channel's prefetch count (`Window`) are adjacent, and only the first of them names the room.
         """
         takers = [one for one in self.subscriptions if only in (None, one.window) and one.pace.goes_along(now)]
         is_sorted = self.server.address.queue_order == "sorted"
@@ -234,6 +237,7 @@ class Owner:
             self.id = None
 
     def release(self, kept: list[int], deadline: float = math.inf) -> None:
+        """Ends the predecessors. Their `kept` rows go to the heir, and other unacknowledged ones are requeued."""
         acknowledged = [row for row, delivery in self.held.items() if delivery.end is End.ACKNOWLEDGED]
         while self.predecessors:
             rows = (self.predecessors[0], self.id, acknowledged, kept)

@@ -14,8 +14,8 @@ from .values import Notes, rate
 
 
 def limit_facts(task: Any, notes: Notes) -> dict[str, Any] | None:
-    values = limits_of(task)
-    if not task.__module__.startswith("celery.") and not are_disowned(task.app):
+    values = limits_of(task)  # those of `given_limits` that are not left to the task's own class, with their options
+    if not task.__module__.startswith("celery.") and not are_disowned(task.app):  # `celeriac_limits_url = False`
         notes.extend(f"task {task.name}: {note}" for note in without_effect(task, values))
     if not values:
         return None
@@ -30,7 +30,7 @@ def without_effect(task: Any, values: dict[str, Any]) -> Iterator[str]:
     for name in {*vars(type(task)), *vars(task)}:
         if meant := resembles(name):
             yield f"{name} has no effect; did you mean {meant}?"
-    for limit, others in LIMITS.items():
+    for limit, others in LIMITS.items():  # each limit, and the options that work only with it
         if not hasattr(task, limit):
             given = (name for name in others if getattr(task, name, None) is not None)
             yield from (f"{name} has no effect without {limit}" for name in given)

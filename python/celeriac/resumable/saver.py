@@ -2,7 +2,8 @@
 
 A *call* is one send of a task, with all its messages: the original, retries and handovers. `message.number` orders
 them. A *final* record is that of a call that has ended. It expires like a result. A record's `call`
-is a digest of the task's id, name and arguments, and its `sender` tells calls with the same digest apart.
+is a digest of the task's id, name and arguments, and its `sender` tells calls with the same digest apart: it is
+the call's random `message.token`, or else the sending process. Its `key` determines the task's idempotency keys.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ class Saver:
         continued = self.continued(found, has_ended, source)
         record = continued or message.new_record()
         self.save(record)
-        if continued and source != message.id and self.stored:
+        if continued and source != message.id and self.stored:  # the record has moved to the new id
             with self.tolerating("remove"):
                 self.store.remove(source)
         return record
@@ -82,7 +83,7 @@ class Saver:
         message = self.message
         if not found:
             reason = "no checkpoint"
-            self.has_lost_record = bool(message.handovers)
+            self.has_lost_record = bool(message.handovers)  # the run before a handover has stored one
         elif found["call"] != message.call_of(source):
             reason = "a checkpoint of other arguments"
         elif not message.continues(found, has_ended):
@@ -160,4 +161,4 @@ class Saver:
             self.due = monotonic() + max(INTERVAL, 4 * (monotonic() - since))
             for connection in django_connections():
                 if connection.errors_occurred and not connection.in_atomic_block and not connection.is_usable():
-                    connection.close()
+                    connection.close()  # the store may share it with the task, whose next query then reconnects

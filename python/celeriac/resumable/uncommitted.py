@@ -48,9 +48,9 @@ class Uncommitted:
             self.uncovered.setdefault(work, set()).add(STEP.get())
 
     def cover(self, is_alone: bool, unchanged: Container[Any] = ()) -> None:
-        """Covers this step's writes, or all if it `is_alone`. `unchanged` has sessions with nothing to flush."""
+        """Covers this step's writes, or all if no other step runs (`is_alone`). `unchanged` has flushed sessions."""
         own_step = STEP.get()
-        STEP.set(object())
+        STEP.set(object())  # later writes belong to the next step
         if not self.uncovered:
             return
         with self.lock:

@@ -67,7 +67,7 @@ impl Shared {
         self.with(|state| {
             if self.ended.borrow().is_none() {
                 self.ended.send_replace(Some(reason.clone()));
-                last.inspect(|last| state.send(0, last));
+                last.inspect(|last| state.send(/* channel */ 0, last));
                 state.end(&reason);
             }
         });

@@ -27,6 +27,7 @@ const CORRECTION: i64 = 3600 * SECOND;
 
 impl Timetable {
     /// Applies the five steps to the backup, this instance's copy of the ledger. Returns the changes for the ledger.
+    /// `next_look` becomes the time of the next load, when a superseded form may have to run again.
     pub(crate) fn load(&mut self, now: Time) -> Vec<Change> {
         let is_set_back = self.is_set_back(now);
         (self.started, self.clock, self.next_look) = (self.started.min(now), now, Time::MAX);
@@ -155,6 +156,7 @@ impl Slot {
         }
         // A last run in the future comes from a wrong clock and would stop the entry until then, so it is reset to now.
         // A crontab keeps it if that is within `CORRECTION` and skips one run at most. A configured `start` stays too.
+        // `SKEW` is the tolerated difference of clocks, and `pass` counts the runs between two times.
         let is_silenced = record.after > now + SKEW
             && (record.after > now + CORRECTION
                 || !matches!(schedule, Schedule::Cron(_))

@@ -42,7 +42,7 @@ impl Control {
     /// # }
     /// ```
     pub async fn revoke(&self, ids: impl IntoIterator<Item = impl Into<String>>) -> Replies {
-        self.revoke_with(ids, false, TERM).await
+        self.revoke_with(ids, /* terminate */ false, TERM).await
     }
 
     /// Revokes tasks, and stops those that already run.
@@ -52,7 +52,7 @@ impl Control {
     /// reports the task as revoked and runs another one in its place, but the thread continues until the code
     /// returns. There, the signal is only reported.
     pub async fn terminate(&self, ids: impl IntoIterator<Item = impl Into<String>>, signal: &str) -> Replies {
-        self.revoke_with(ids, true, signal).await
+        self.revoke_with(ids, /* terminate */ true, signal).await
     }
 
     /// Revokes tasks with any of these stamps: `{"header": [stamp, ...]}`. With a signal, it stops running

@@ -1,6 +1,7 @@
 //! A worker that leads. It keeps the *roster*, the list of members, and states in periodic *beats* that it leads and
 //! which version the roster has. A *term* is the numbered time in which one worker leads. A leader *hears itself* while
-//! its own heartbeats come back from the broker, and *yields* when it steps down for a rival.
+//! its own heartbeats come back from the broker, and *yields* when it steps down for a rival. The *detector* tracks
+//! the members' heartbeats. `cx.now.steady` is the monotonic clock, in seconds.
 //!
 //! A new leader first sends a beat and nothing else. When the beat comes back to itself, the others have
 //! received it as well; unless another leader objects, it then subscribes to the heartbeats of all workers
@@ -88,6 +89,7 @@ impl Leader {
         }
     }
 
+    /// Whether its last beat is too recent for followers to time out. `LEADER_TIMEOUT` counts intervals.
     pub(super) fn has_beaten_lately(&self, now: f64) -> bool {
         now - self.last_beat < LEADER_TIMEOUT * self.interval
     }
@@ -122,7 +124,6 @@ impl Leader {
         self.answer_requests(members, terms, cx);
     }
 
-    /// When [`Leader::tick`] is due.
     pub(super) fn next_timeout(&self) -> f64 {
         let others = [
             self.check_due,
@@ -228,7 +229,7 @@ impl Leader {
             self.beat_due = cx.now.steady + pause;
             self.last_beat = cx.now.steady;
         }
-        let roster = self.changes.sent;
+        let roster = self.changes.sent; // its state after the last changes that were sent
         let beat = Beat {
             node: cx.local.id(),
             hostname: cx.local.hostname.clone(),
@@ -324,7 +325,7 @@ impl Leader {
             return;
         }
         if let Some(member) = members.roster.member(&cx.local.hostname).cloned() {
-            members.is_leaving = true;
+            members.is_leaving = true; // so that it does not object to its own departure
             self.remove(&member, Reason::Left, members, cx);
             self.changes.send(&members.roster, terms.current(), cx);
         }

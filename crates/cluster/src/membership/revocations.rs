@@ -43,7 +43,6 @@ pub(super) fn next_expiry(revoked: &Revoked, now: f64) -> f64 {
     ends.find(|end| *end > now).unwrap_or(f64::MAX)
 }
 
-/// The buckets in which two workers differ.
 fn differing<'a>(ours: &'a [u64], theirs: &'a [u64]) -> impl Iterator<Item = usize> + 'a {
     (0..BUCKETS).filter(move |bucket| ours.get(*bucket) != theirs.get(*bucket))
 }

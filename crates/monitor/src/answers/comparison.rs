@@ -111,7 +111,7 @@ impl Comparison {
                 doubts =
                     Health { groups: &groups, roster: &roster, labels: &labels, runs: &runs, since, now }
                         .doubts(db)?;
-                // Runs that have ended long ago may be those of an earlier deploy.
+                // Runs that have ended longer ago than a restart may take could be those of an earlier deploy.
                 if now - until > groups::RESTART {
                     doubts.push(format!("The groups have not run together for {}.", seconds(now - until)));
                 }
@@ -200,7 +200,7 @@ fn rows<'a>(
         let tally = &mut by_name.entry(*name).or_default()[group];
         tally.counts.add(run.marks);
         run.seconds.into_iter().for_each(|seconds| tally.times.add(seconds));
-        let is_troubled = run.marks != 0;
+        let is_troubled = run.marks != 0; // a bit each for failed, retried, repeated and not awaited
         if is_troubled {
             *tally.exceptions.entry(run.error).or_default() += 1;
         }

@@ -74,7 +74,7 @@ pub(crate) async fn browse(client: &Client, queue: &str) -> Browsed {
     let messages = async {
         let connection = publisher.connection().await?;
         let messages = connection.browse(queue, LISTED).await;
-        publisher.note_outcome(&connection, &messages);
+        publisher.note_outcome(&connection, &messages); // forgets the connection if it is lost
         messages
     };
     match messages.await {
@@ -104,6 +104,7 @@ impl Scheduled {
         }
         let publisher = client.producer().publisher();
         let connection = publisher.connection().await?;
+        // Only a broker that stores each task as a database row (PostgreSQL) has `rows`.
         let countdowns = match connection.rows() {
             Some(rows) => rows.countdowns(queue, limit).await,
             None => Ok(Countdowns::default()),
@@ -188,7 +189,6 @@ impl Waiting {
         Ok(Waiting { depth, oldest_seconds, is_oldest_exact, next, note, scheduled, countdowns })
     }
 
-    /// The age of the oldest task in words.
     pub(crate) fn oldest(&self) -> String {
         match self.oldest_seconds {
             _ if self.depth == Some(0) => "none".to_owned(),

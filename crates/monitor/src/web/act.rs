@@ -69,6 +69,7 @@ pub(super) async fn start(
             let client = &site.monitor.client;
             let messages = match (depth(client, &queue).await, Scheduled::count(client, &queue).await) {
                 (Ok(depth), Ok(scheduled)) => {
+                    // A purge also deletes the queue's countdowns, and its tasks that wait in the limit store.
                     counted(depth + scheduled + limited(client).await.waiting_in(&queue), "message")
                 }
                 _ => "all messages".to_owned(),

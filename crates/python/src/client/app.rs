@@ -34,7 +34,6 @@ enum State {
     Closed,
 }
 
-/// The messenger's end of the link.
 pub struct AppLink {
     link: Link,
     dropped_lines: AtomicU64,
@@ -98,7 +97,6 @@ impl AppLink {
         }
     }
 
-    /// Sets the state to `to` if it is `from`.
     fn change(&self, from: State, to: State) {
         self.state.send_if_modified(|state| *state == from && std::mem::replace(state, to) != to);
     }

@@ -50,7 +50,6 @@ impl Found {
 /// The processes that have connected, by their ids.
 type Reporters = Mutex<HashMap<u32, Arc<tokio::sync::Mutex<Reporter>>>>;
 
-/// The messenger's end.
 pub(crate) struct Stacks {
     reporters: Arc<Reporters>,
     _listener: Option<Listener>,

@@ -10,6 +10,7 @@
 //!
 //! Despite its name, `outbox.in_slot` takes no slot here. It awaits a future, and returns `None` if a shutdown gives
 //! that up. `is_ack_postponed` marks an early task that is acknowledged only at its end, as with Celery's pool `solo`.
+//! `parts.unrun` keeps the messages of tasks that never ran. `progress.abandon()` leaves a task to others as lost.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -93,7 +94,6 @@ impl MainSettler {
         self.main.writer().restore(&info.headers, value);
     }
 
-    /// The writes that a task has left at its end.
     pub(crate) fn writes_of(&self, held: &HeldRequest) -> Option<Writes> {
         self.main.writer().claim(&held.request.info.headers.id)
     }
@@ -115,7 +115,6 @@ impl MainSettler {
         }
     }
 
-    /// Takes a request through the four steps.
     pub(crate) async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
         let (parts, request) = (&self.parts, &mut held.request);
         // Its child may have died after it has handed its writes over.
@@ -152,7 +151,7 @@ impl MainSettler {
         };
         for action in &mut actions {
             if let Action::Event { fields, .. } = action {
-                settle::add_findings(fields, held.findings.clone());
+                settle::add_findings(fields, held.findings.clone()); // what the pool has measured
             }
         }
         // The limit of deliveries applies only if it is reached, or if the message would be requeued.

@@ -74,7 +74,6 @@ impl Scheduler {
         }
     }
 
-    /// Adds a job, which waits for a child.
     pub(super) fn submit(&mut self, token: Token, mut job: Job) {
         job.soft_limit.take_if(|_| !self.has_soft_limits);
         job.hard_limit.take_if(|_| !self.has_hard_limits);
@@ -92,12 +91,10 @@ impl Scheduler {
         self.children.get(id).is_some_and(|child| child.may_await_ack == Some(token))
     }
 
-    /// The main process has forked a child.
     pub(super) fn forked(&mut self, id: ChildId, now: Instant) {
         self.children.forked(id, &mut self.timers, now);
     }
 
-    /// Forgets all jobs that wait for a child, and returns them.
     pub(super) fn discard_waiting(&mut self) -> Vec<Token> {
         self.jobs.discard_waiting()
     }
@@ -170,7 +167,7 @@ impl Scheduler {
         let Some(child) = self.children.get_mut(id) else { return Vec::new() };
         let progress = child.progressed(running, begun, now);
         child.schedule_check(id, &mut self.timers);
-        self.requeue(id, &progress.reclaimed);
+        self.requeue(id, &progress.reclaimed); // the child is certain not to run these
         progress.started
     }
 
@@ -210,9 +207,10 @@ impl Scheduler {
         let begun = child.begun_since_last_answer(begun);
         let assigned: Vec<_> = child.jobs.iter().copied().enumerate().collect();
         let mut ended = Ended::default();
-        for (place, token) in assigned.into_iter().rev() {
+        for (position, token) in assigned.into_iter().rev() {
             child.remove(token, &mut self.jobs, &mut self.timers);
-            let list = match (running.contains(&token), place < begun) {
+            // A job that was begun and no longer ran has ended, but its answer has died with the child.
+            let list = match (running.contains(&token), position < begun) {
                 (true, _) => &mut ended.lost,
                 (false, true) => &mut ended.unreported,
                 (false, false) => {
@@ -232,7 +230,7 @@ impl Scheduler {
         timer.into_iter().chain(self.children.next_start(now)).min()
     }
 
-    /// What has to be done now.
+    /// Handles the due timers, starts or retires children, and assigns waiting jobs.
     pub(super) fn turn(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
@@ -262,11 +260,11 @@ impl Scheduler {
         }
     }
 
-    /// Gives waiting jobs to children that have room.
     fn assign(&mut self, now: Instant, actions: &mut Vec<Action>) {
         let mut packets: BTreeMap<ChildId, Vec<Token>> = BTreeMap::new();
         let keeps_order = self.keeps_order();
         while let Some((token, assignment)) = self.jobs.first_waiting() {
+            // Only a job with an expected short run time may be sent ahead, behind other jobs.
             let expected = self.durations.expected_if_short(&assignment.job.name);
             let Some((id, child)) = self.children.least_loaded(expected.filter(|_| self.sends_ahead)) else {
                 break;

@@ -82,12 +82,10 @@ impl Report {
         })
     }
 
-    /// The settings that the worker reads from `app.conf`.
     pub fn config(&self) -> Result<Config, ReportError> {
         config(&self.conf)
     }
 
-    /// The worker's policy: its mode of delivery, and which cures are on.
     pub fn policy(&self) -> Result<Policy, ReportError> {
         policy(&self.conf)
     }

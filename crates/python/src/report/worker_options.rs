@@ -10,7 +10,6 @@ use super::tasks;
 
 #[derive(Debug, Clone)]
 pub struct WorkerOptions {
-    /// The worker's full name.
     pub hostname: String,
     pub pool: String,
     /// How many tasks run at once.
@@ -31,9 +30,8 @@ pub struct WorkerOptions {
     pub accept: Accept,
     /// Whether the app has not replaced kombu's JSON decoder, so that the messenger may decode JSON for the children.
     pub json_is_kombus: bool,
-    /// The hard time limit of tasks without one of their own.
+    /// The hard and the soft time limit of tasks without their own.
     pub time_limit: Option<Duration>,
-    /// The soft time limit of tasks without one of their own.
     pub soft_time_limit: Option<Duration>,
     pub task_events: bool,
     pub(super) disable_rate_limits: bool,
@@ -41,22 +39,19 @@ pub struct WorkerOptions {
     pub pool_restarts: bool,
     /// Python's number of the log level.
     pub loglevel: i64,
-    /// The log file; `%` letters are not expanded.
+    /// In this path, `statedb` and `pidfile`, the `%` letters are not expanded.
     pub logfile: Option<String>,
-    /// The statedb; `%` letters are not expanded.
     pub statedb: Option<String>,
-    /// The revoked ids that Celery's own worker has left there.
+    /// The revoked ids that Celery's own worker has left in the statedb.
     pub revoked: Vec<String>,
     /// Set if the messenger has to pass its log records to the app's own logging: Python's number of the lowest level
     /// that is logged there.
     pub log_through_app: Option<i64>,
-    /// The pidfile; `%` letters are not expanded.
     pub pidfile: Option<String>,
     /// The user that the app's process runs as.
     pub identity: Identity,
 }
 
-/// A user of the system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     pub uid: u32,

@@ -25,7 +25,6 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
     examine_bindings(queries, report, &declared).await
 }
 
-/// Names of queues, as many as a report keeps.
 struct QueueNames {
     found: BTreeSet<String>,
     is_full: bool,

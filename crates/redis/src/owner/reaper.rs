@@ -35,7 +35,7 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
     let Some(mut lost) = connection.upgrade().map(|connection| connection.lost_owners.subscribe()) else {
         return;
     };
-    lost.mark_changed();
+    lost.mark_changed(); // the first round handles those that were lost before
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     let mut pauses = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
     loop {
@@ -143,6 +143,7 @@ async fn reap_all(
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
         // That heartbeat has cancelled any long idle pause (`pulse.rs`), so the regular heartbeats must resume.
         connection.pulse.stir();
+        // `place` identifies this machine: an owner whose process has ended here is dead at once.
         dead.extend(watch.judge(late, owner_name::place().as_deref(), asked, Instant::now()).dead);
     }
     for (owner, last_seen) in dead {

@@ -152,6 +152,7 @@ impl Consumer {
     /// Returns claimed messages to their lists, so that an auto-delete queue is not deleted as empty. The claims are
     /// remembered, since Redis may hand them another message until the session has unsubscribed.
     async fn release_claims(&self) -> Result<(), Error> {
+        // `has_ended` says that a blocking wait has ended whose claim is not released yet.
         if self.line.has_ended() {
             self.leases.settle_and_fetch(&[], &self.line.claims(), &self.held, &[]).await?;
         }
@@ -160,6 +161,7 @@ impl Consumer {
 
     pub(super) fn read_notifications(&mut self) {
         let lists = self.signals.take_changed_lists();
+        // False if the session ignores these notifications, because it waits in line at their lists.
         if self.line.lists_changed(&lists) {
             self.polling.notify(&lists);
         }
@@ -179,7 +181,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Whether the session waits in line at all its lists.
+    /// Whether the session waits in line at all its lists, and has any. Fan-out queues are not among `with_lists`.
     pub(super) fn is_in_line(&self) -> bool {
         let steps = self.connection.client.keys.options.priority_steps.len();
         self.line.waits() >= steps && self.line.waits() == steps * self.queues.with_lists().count()
@@ -291,7 +293,6 @@ impl Consumer {
         }
     }
 
-    /// Requeues what is held, and stops consuming.
     pub(super) async fn close(&mut self) {
         if let Err(error) = self.requeue_all().await {
             tracing::debug!("a session could not give everything back: others will: {error}");

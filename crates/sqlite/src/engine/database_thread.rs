@@ -6,6 +6,7 @@
 //!
 //! A *job* is a caller's closure. A *session* consumes queues under one prefetch limit. An *owner* is a connection that
 //! holds leases on messages; its lock file shows that its process lives. An *effect* changes memory after the commit.
+//! The *sleeper* waits for a command or a change of the file. Where it polls, `note_activity` shortens its pauses.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -129,6 +130,7 @@ impl DatabaseThread {
                     self.sessions.insert(id, *session);
                     self.sweep_within(SWEEP);
                 }
+                // The next three: exempt from the prefetch count, let tasks overtake countdowns, pause fetching.
                 Ok(Command::Exempt { id, changes }) => self.with_session(id, |state| state.exempt(changes)),
                 Ok(Command::PassCountdowns { id }) => {
                     self.with_session(id, |state| state.passes_countdowns = true)
@@ -290,6 +292,7 @@ impl DatabaseThread {
         }
     }
 
+    /// Whether a fetch would find anything, by a read that takes no write lock.
     fn has_work(&self) -> Result<bool, Error> {
         let tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         match tx.has_work() {
@@ -308,7 +311,7 @@ impl DatabaseThread {
             self.sweep_within(SWEEP);
         }
         self.notice_changes();
-        // A session with a horizon has left messages with distant ETAs in their queue. One of them may be due now.
+        // A session that holds its most countdowns leaves those after its `horizon` queued. One may be due now.
         self.may_have_messages |= self.sessions.values().any(|session| session.horizon().is_some());
         let tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         let state = tx.check_registered().and_then(|()| Ok((tx.dead_owners()?, tx.next_expiry()?)));
@@ -325,7 +328,7 @@ impl DatabaseThread {
             return Ok(());
         }
         let result = self.transact(&mut [], |tx| {
-            tx.reap()?;
+            tx.reap()?; // removes the dead owners, and requeues their messages
             tx.expire_messages()?;
             tx.expire_queues()
         });

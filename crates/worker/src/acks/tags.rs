@@ -86,7 +86,7 @@ impl DeliveryTags {
     /// Requeues a delivery so that it counts towards a delivery limit.
     pub(super) fn fail(&mut self, tag: u64) {
         self.failed.extend(self.held.contains(&tag).then_some(tag));
-        self.refuse(tag, true);
+        self.refuse(tag, /* requeue */ true);
     }
 
     /// The number of the flush that takes an acknowledged tag, or 0 if that was before the last one.
@@ -113,7 +113,6 @@ impl DeliveryTags {
         }
     }
 
-    /// The number of settlements that wait for the next flush.
     pub(super) fn pending(&self) -> usize {
         self.done.len() + self.refused.len()
     }

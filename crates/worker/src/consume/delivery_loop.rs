@@ -3,6 +3,7 @@
 //! The *inbox* is the channel on which a session passes on its deliveries. A session is *void* once it is lost, so that
 //! the broker delivers its messages again. `rescue.rs` runs tasks from memory whose messages the broker has lost; their
 //! handles are *detached*. `worn.rs` replaces a countdown by a copy before its queue's delivery limit drops it.
+//! `unknown.rs` holds unregistered tasks for a while. `watchdog.rs` notices a broker that has stopped delivering.
 
 mod actions;
 mod queues;
@@ -139,7 +140,7 @@ impl DeliveryLoop {
                 if self.is_session_full() {
                     self.replace_session(&mut inbox).await?;
                 }
-                let check = self.check_log(&mut inbox).await?;
+                let check = self.check_log(&mut inbox).await?; // leaves the queues while the log stalls
                 self.advance().await.map(|next| next.into_iter().chain(check).min())
             };
             let next = match stepped.await {
@@ -151,7 +152,7 @@ impl DeliveryLoop {
             if timer.is_elapsed() || next < timer.deadline() {
                 timer.as_mut().reset(next);
             }
-            self.dispatcher.receiver.reap();
+            self.dispatcher.receiver.reap(); // forgets the discarded tasks whose results are stored
         };
         // The executor would drop the waiting tasks of a void session, although the broker may have lost their
         // messages. So they are taken back first, and `rescue` can keep them.
@@ -234,6 +235,7 @@ impl DeliveryLoop {
 
     /// Returns the registered tasks that have not started, including those already `recalled` from the executor. With
     /// `may_be_lost`, the broker may no longer have their messages, so `rescue` keeps them until that is known.
+    /// Without it, `unless_cancelled` may discard the revoked ones instead of returning them.
     fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
         let Dispatcher { machine, rescue, receiver, .. } = &mut self.dispatcher;
         self.acks.gather(|| {

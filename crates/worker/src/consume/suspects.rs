@@ -90,13 +90,13 @@ impl Suspects {
             Fate::Postpone(deaths) => {
                 let deaths = deaths.max(request.info.fatal_deliveries());
                 let delay = self.recovery.delay(deaths, random()).min(self.max_delay);
-                let is_alone = self.recovery.is_alone(deaths);
+                let is_alone = self.recovery.is_alone(deaths); // no other task may run beside it
                 tracing::warn!(
                     "Task {label} ran on {deaths} workers that died: it runs again in {} s",
                     delay.as_secs()
                 );
                 tokio::spawn(async move {
-                    let mut headers = with_deaths(&request.info, deaths, is_alone, None);
+                    let mut headers = with_deaths(&request.info, deaths, is_alone, /* reason */ None);
                     if !delay.is_zero() {
                         headers.eta = Some(consumer.producer.now() + delay);
                     }
@@ -114,7 +114,7 @@ async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::Unbo
     let (mut asker, mut was_idle) = (Asker::new(log.clone()), true);
     while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
         let Ok(Question { info, is_first, left, reply }) = question else {
-            asker.rest();
+            asker.rest(); // gives up the queue for answers
             was_idle = true;
             continue;
         };
@@ -127,6 +127,7 @@ async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::Unbo
         }
         let is_last_attempt = info.is_last_attempt(recovery.max_deliveries);
         let asked = Instant::now();
+        // `log.may_wait` holds if a setting demands the wait, or if the task could be skipped after it.
         let may_wait = || log.may_wait(&info) && left > asked.elapsed() + EXPIRY_MARGIN;
         let fate = |answer| match recovery.fate(answer, info.fatal_deliveries(), is_last_attempt) {
             Fate::Wait if !may_wait() => Fate::Run,

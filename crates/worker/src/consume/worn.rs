@@ -98,7 +98,7 @@ impl WornCountdowns {
                 Ok(()) => {
                     countdown.has_copy = true;
                     countdown.request.ack.ack_now();
-                    countdown.request.forget();
+                    countdown.request.forget(); // so that its drop does not count as the task's end
                 }
                 Err(_) if turns.is_closed() => {}
                 Err(error) => {

@@ -43,7 +43,6 @@ struct Counted {
     info: Arc<RequestInfo>,
 }
 
-/// Stamps the tasks that end, and sends the spoiled ones again.
 pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> ! {
     let name = Uuid::new_v4().simple().to_string();
     let history = &consumer.requests.acknowledged;

@@ -59,7 +59,6 @@ pub struct Revokes {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Revocation {
     Expired,
-    /// Its id was revoked.
     Id,
     /// A stamp that it carries was revoked.
     Stamp {
@@ -122,7 +121,6 @@ impl Revokes {
         self.test_epoch.map_or_else(wall::now, |(time, instant)| time + instant.elapsed().as_secs_f64())
     }
 
-    /// Why a request must not run, if so.
     pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
         // The time that a task has waited for the judge does not count towards its expiry.
         if info.is_expired(info.progress.held_up().map_or(now, |since| since.min(now))) {
@@ -133,11 +131,11 @@ impl Revokes {
         self.find(info)
     }
 
-    /// The revoke that concerns a request, if any.
     pub(crate) fn find(&self, info: &RequestInfo) -> Option<Revocation> {
         if !self.any.load(Ordering::Acquire) {
             return None;
         }
+        // `stays_revoked` marks a request whose id has expired from the set while the worker held it.
         if self.ids().contains(&info.headers.id) || info.progress.stays_revoked.load(Ordering::Relaxed) {
             return Some(Revocation::Id);
         }
@@ -196,6 +194,7 @@ impl Revokes {
     pub(crate) fn revoke(&self, ids: &[String]) {
         let now = self.now();
         self.change_ids(|revoked| ids.iter().for_each(|id| _ = revoked.revoke(id, now)));
+        // Writes their rows again if a recent undo by this worker may have deleted them.
         lock(&self.rows).iter().for_each(|rows| rows.redo(ids));
     }
 
@@ -236,7 +235,6 @@ impl Revokes {
         seen
     }
 
-    /// Revokes all tasks with one of these values of a stamp.
     pub(crate) fn add_stamp(&self, header: &str, values: &[Value]) {
         self.add_stamps(values.iter().filter_map(json).map(|value| (header.to_owned(), value)));
     }
@@ -266,7 +264,6 @@ impl Revokes {
     }
 }
 
-/// The items of a list, or the value itself.
 pub(crate) fn items(value: &Value) -> &[Value] {
     match value {
         Value::List(items) => items,

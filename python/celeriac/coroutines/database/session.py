@@ -78,12 +78,13 @@ class Session:
 
     def note(self, is_idle: bool) -> None:
         if self.slots:
-            self.slots.note(self, is_idle)
+            self.slots.note(self, is_idle)  # only an idle session's connections may be closed for another task
 
     def run_on_loop(self, function: Callable[[], Any], is_tracer: bool) -> Any:
         """Runs a blocking function in the loop's thread. `is_tracer` says that this is the tracer's thread too.
 
-        The task's running queries may need the loop, so it takes new connections instead of waiting for theirs.
+        The task's running queries may need the loop, so it does not wait for their connections. It takes new ones with
+        the same settings and tenant (`substitute`), except those of the tracer's open transactions.
         """
         if is_tracer and not self.is_busy():
             return function()
@@ -98,7 +99,7 @@ class Session:
 
     def before_connecting(self, connection: Any) -> None:
         if self.slots:
-            self.slots.acquire(self)
+            self.slots.acquire(self)  # waits until this task may have connections
         if connection not in self.opened:
             self.opened.append(connection)
             # It goes first, because the app's `with execute_wrapper()` removes the last wrapper when its block ends.

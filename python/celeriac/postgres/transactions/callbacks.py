@@ -22,10 +22,12 @@ logger = getLogger(__package__)
 LONGEST = 5.0
 #: libpq's status of a transaction that can commit.
 IN_TRANSACTION = 2
+#: Notifies the workers of these queues. `id_keys` below turns task ids into the form of the column `task_id`.
 WAKE = "CALL @schema@.commit_and_wake(@schema@.wakeup_names($1))"
 RESTART = """/* celeriac sends tasks */
 UPDATE @schema@.message SET due_at = to_timestamp(%s)
 WHERE task_id = ANY (@schema@.id_keys(CAST(%s AS text[]))) AND due_at = to_timestamp(%s)"""
+#: Its commit does not wait for the disk: if it is lost, the tasks still start at the end of the countdown.
 RELEASE = """WITH released AS (
     UPDATE @schema@.message SET due_at = NULL
     WHERE task_id = ANY (@schema@.id_keys($1)) AND due_at = to_timestamp($2) RETURNING queue
@@ -53,7 +55,8 @@ class Delay:
         return message.but(due=self.due)
 
     def restart(self, connection: Any) -> None:
-        if self.due is not None and self.destination.can_update:  # it has the right, and no snapshot to conflict
+        """Moves the end to `LONGEST` from now. Under a snapshot, this update could conflict and fail the commit."""
+        if self.due is not None and self.destination.can_update:  # false without the right, or under a snapshot
             due = self.due + (now := monotonic()) - self.start
             with connection.cursor() as cursor:
                 cursor.execute(self.destination.in_schema(RESTART), [due, self.task_ids, self.due])

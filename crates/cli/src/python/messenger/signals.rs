@@ -60,7 +60,6 @@ impl OwnSignals {
     }
 }
 
-/// Applies signals to a worker.
 pub struct Signals {
     shutdown: ShutdownHandle,
     state: Mutex<State>,

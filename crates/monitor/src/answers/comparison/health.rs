@@ -36,7 +36,6 @@ pub(super) struct Health<'a> {
 }
 
 impl Health<'_> {
-    /// A sentence for each sign of trouble.
     pub(super) fn doubts(&self, db: &Connection) -> Result<Vec<String>> {
         // For the new and the old group, the number of runs by the label of each worker.
         let mut counts = [FxHashMap::<i32, u64>::default(), FxHashMap::default()];
@@ -87,6 +86,7 @@ impl Health<'_> {
             own.filter(|change| change.kind != Change::JOINED && change.at >= self.since).collect();
         let deaths: Vec<_> = ends.iter().filter(|end| end.kind == Change::LOST).collect();
         let recent = ends.iter().filter(|end| self.now - end.at <= RESTART).count() as u64;
+        // `RESTART` is ten minutes: a worker that has stayed up for so long counts as stable.
         match deaths[..] {
             [_, _, ..] => {
                 Some(format!("keeps restarting: it was lost {}", counted(deaths.len() as u64, "time")))
@@ -177,6 +177,7 @@ impl Health<'_> {
             // Each worker is credited with one more run, so that a canary without runs has a share above 0.
             let own = canary.label.and_then(|label| counts[NEW].get(&label)).map_or(1, |runs| runs + 1);
             let share = own as f64 / (own + their_runs.saturating_sub(missed) + peers) as f64;
+            // The chance to miss that many tasks by luck, times the number of canaries, since each could be unlucky.
             ((1.0 - share).powf(missed as f64) * online.len() as f64 <= LEVEL).then(|| {
                 let (time, tasks) = (seconds(self.now - since), counted(missed, "task"));
                 format!(

@@ -31,7 +31,6 @@ impl Name {
         Name { schema: schema.map(str::to_owned), name: name.to_owned() }
     }
 
-    /// Another name in the same schema.
     fn sibling(&self, name: &str) -> Self {
         Name::new(self.schema.as_deref(), name)
     }

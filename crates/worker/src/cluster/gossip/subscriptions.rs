@@ -32,6 +32,7 @@ pub(super) enum Received {
 /// The consumed queues. After this is dropped, they are closed, at the latest with their connection.
 pub(super) struct Subscriptions {
     consumer: Arc<Consumer>,
+    /// Whether heartbeats are read from a stream, which also has the recent ones, instead of a queue.
     streams: bool,
     received: mpsc::Sender<Received>,
     own: Open,
@@ -54,7 +55,6 @@ struct Open {
 }
 
 impl Subscriptions {
-    /// Subscribes to the mailbox of this worker.
     pub(super) fn new(
         consumer: &Arc<Consumer>,
         mailbox: Mailbox,
@@ -177,6 +177,7 @@ async fn forward(
                 if received.send(Received::Delivery(number, delivery)).await.is_err() {
                     return mailbox.close().await;
                 }
+                // Acknowledges it with the next batch.
                 if mailbox.done_soon(tag).await.is_err() {
                     return;
                 }

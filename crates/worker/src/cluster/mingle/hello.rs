@@ -95,6 +95,7 @@ async fn publish_hello(
 ) -> Result<Published, Error> {
     let mut arguments = consumer.revokes.look_at_ids(/* changes */ false, |revoked| {
         revoked.purge(now());
+        // Celery expects a monotonic time for each id. This host's clock is the best guess of the other workers'.
         mingle::hello(consumer.hostname(), news.as_ref().unwrap_or(revoked), monotonic())
     });
     if let Some(watched) = watched {

@@ -124,7 +124,6 @@ impl<'a> Record<'a> {
         Ok(changed > 0)
     }
 
-    /// The encoded parts, in their order.
     pub(super) async fn parts(&self) -> Result<Vec<Vec<u8>>, Fault> {
         let query = format!("SELECT meta FROM {} WHERE chord = $1 ORDER BY position, id", self.tables.parts);
         let rows = self.client.query_typed(&query, &[(&self.group, Type::TEXT)]).await?;
