@@ -5,7 +5,8 @@
 //! by starting and cancelling consumers, as the module `consumers` decides.
 //!
 //! A worker turns that off through the trait [`Credit`]. It then has one consumer for each queue, replaces that itself
-//! by `renew`, and asks for one limit for the whole channel where Celery does.
+//! by `renew`, and asks for one limit for the whole channel where Celery does (`shares`). [`Credit`] explains
+//! `drains`. `io::run` moves a call to the connections' runtime, and `as_loss` makes any error a reason to reconnect.
 //!
 //! ```text
 //!  broker ─▶ client ─▶ deliveries (one task for each consumer) ─▶ inbox

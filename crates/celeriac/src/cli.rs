@@ -205,7 +205,6 @@ async fn schedule(app: &App, options: &schedule::Options) -> Result<(), Error> {
     options.run(broker, own_id.as_deref(), own_id.is_some().then_some(&queues)).await
 }
 
-/// Prints the steps of a worker and what they require.
 fn graph(app: &App, console: Console) -> Result<(), Error> {
     let graph = app.worker().graph().map_err(|error| Error::Usage(error.to_string()))?;
     console.say(graph.trim_end());

@@ -38,7 +38,6 @@ use crate::ControlError;
 use crate::client_parts::ClientParts;
 use crate::mailbox::Mailbox;
 
-/// The longest timeout.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The default timeout. The leader answers eight requests in a second at once; further ones wait for the end
 /// of that second.
@@ -110,7 +109,7 @@ impl Cluster {
         let mut mailbox = Mailbox::open(publisher, &topology).await?;
         let asked = self.ask(&exchange, &mut mailbox, node).await;
         mailbox.close().await;
-        publisher.note_outcome(&mailbox.connection, &asked);
+        publisher.note_outcome(&mailbox.connection, &asked); // so it forgets a lost connection
         match asked? {
             Answer::Roster(roster) => Ok(Some(roster)),
             Answer::NoLeader => Ok(None),
@@ -118,7 +117,6 @@ impl Cluster {
         }
     }
 
-    /// Publishes the question, and waits for the answer.
     async fn ask(
         &self,
         exchange: &ClusterExchange,

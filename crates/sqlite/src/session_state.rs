@@ -66,7 +66,6 @@ impl Session {
         self.sources.iter().find(|source| *source.queue == *queue)
     }
 
-    /// Whether any of its queues has a free place.
     pub(crate) fn has_room(&self) -> bool {
         self.sources.iter().any(|source| self.room(source) > 0)
     }

@@ -140,6 +140,7 @@ def denied_steps(
     redis: Rehearsal, channel: Any, topics: Callable[..., list[str]], steps: Iterable[list[str]]
 ) -> Iterator[str]:
     """The missing rules to use a queue's `lists` or an exchange's `table` of bindings, or to `publish` or subscribe."""
+    # `name` is the queue or the exchange, and `key` is the routing key, which only the last two actions use.
     prefix = channel.global_keyprefix
     for action, name, key in steps:
         if action == "lists":

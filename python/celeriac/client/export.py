@@ -23,7 +23,7 @@ from .twins import twin_of
 
 
 def run(app: Any, words: list[str]) -> None:
-    """`words` are the command and its arguments."""
+    """`words` are the command and its arguments. Calls that get `[]` in place of `notes` discard their warnings."""
     app.loader.import_default_modules()
     notes: Notes = []
     forget_this_machine()
@@ -39,6 +39,7 @@ def run(app: Any, words: list[str]) -> None:
         "any_result_url": any_result_url(app),
         "not_exported": notes,
     }
+    # `monitor.facts` is the start message that describes the app. `None` is its name for a scheduler.
     link = Link("export-messenger", {**monitor.facts(app, words, None), "export": plain(export)}, get_logger(__name__))
     link.serve_command()
 

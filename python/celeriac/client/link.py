@@ -67,7 +67,8 @@ class Link:
             self.stream.send(message)
 
     def wait_until_started(self) -> None:
-        """Serves until a scheduler's messenger has connected (`publishes`) or given up. Health checks run by then."""
+        """Serves until a scheduler's messenger has connected or given up. Health checks run by then."""
+        # `publishes` comes with the connection. It says whether tasks go to another broker than the schedule's.
         while self.is_open and not {"publishes", "standalone"} & self.heard.keys():
             self.serve(1)
 
@@ -114,7 +115,7 @@ class Link:
             answer = find(argument)
         except Exception as error:
             answer = repr(error)
-        self.send(("answer", number, not isinstance(answer, str), answer))
+        self.send(("answer", number, not isinstance(answer, str), answer))  # the third item says that it succeeded
 
     def answer_later(self, *question: Any) -> None:
         if self.slow_questions is None:
@@ -156,7 +157,7 @@ class Link:
         if self.is_open:
             self.is_open = False
             with suppress(OSError):
-                self.stream.socket.shutdown(2)  # also for processes that the app has forked
+                self.stream.socket.shutdown(2)  # `SHUT_RDWR`, also for processes that the app has forked
             self.stream.close()
             reap(self.pid)
 

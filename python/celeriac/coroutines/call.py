@@ -54,7 +54,7 @@ class Call:
         self.awaitable = awaitable
         self.thread = threading.get_ident()
         #: The key of the tracer in Celery's stacks, while it waits.
-        self.tracer = ident({})
+        self.tracer = ident({})  # the empty storage has no stack to copy
         #: The storage and the key of each copy of a stack that `ident` has made, for `leave` to remove.
         self.copies: list[tuple[dict[Any, Any], Any]] = []
         self.context = copy_context()
@@ -72,11 +72,11 @@ class Call:
     async def run(self) -> None:
         """Raises nothing, because asyncio lets `SystemExit` end the loop."""
         try:
-            if self.interruption is not None or self.tracer is None:
+            if self.interruption is not None or self.tracer is None:  # or the tracer has stopped waiting
                 raise asyncio.CancelledError
             if self.on_start:
                 self.on_start()
-            await lifespans.open_all()
+            await lifespans.open_all()  # the resources that the app declares for each loop
             self.value = await self.awaitable
         except BaseException as error:
             self.error = error
@@ -90,7 +90,7 @@ class Call:
     def outcome(self) -> Any:
         error = asyncio.CancelledError() if self.task and self.task.cancelled() else self.error
         if self.interruption is not None and not isinstance(self.interruption, Exception):
-            raise self.interruption
+            raise self.interruption  # an exit ends the call even if the coroutine has caught its cancellation
         if isinstance(error, asyncio.CancelledError):
             # The tracer stores only an `Exception`.
             raise (self.interruption or concurrent.futures.CancelledError()).with_traceback(error.__traceback__)
@@ -125,7 +125,7 @@ class Driver(Coroutine):  # type: ignore[type-arg]
     def throw(self, error: Any, *more: Any) -> Any:
         if self.call.is_soft_limit_due and isinstance(error, asyncio.CancelledError):
             self.call.is_soft_limit_due = False
-            pass_task_groups()
+            pass_task_groups()  # keeps a `TaskGroup` from wrapping this error in an `ExceptionGroup`
             error = SoftLimitCancellation()
         return self.coroutine.throw(error, *more)
 

@@ -1,7 +1,8 @@
 """Runs one coroutine to its end, on the loop of the thread that calls it. The pool asyncio has its own way.
 
 A *function* here is one that the coroutine passes to `sync_to_async`. While this thread runs one, a second thread, the
-*stand-in*, runs the loop. The app's *state* is what it keeps in a `threading.local`, such as a tenant.
+*stand-in*, runs the loop. The app's *state* is what it keeps in a `threading.local`, such as a tenant. This thread is
+the loop's *owner*, and `wake_owner` stops the loop, so that the owner looks for a function or for the end of the call.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ def run_in_other_thread(loop: Loop, call: Call, has_functions: bool) -> None:
         try:
             while functions.waiting or not running.done():
                 wakes.get()
-                functions.run_next(tracer_thread.outside_of_loop)
+                functions.run_next(tracer_thread.outside_of_loop)  # Django refuses queries under a running loop
         finally:
             functions.close()
     return running.result()
@@ -90,7 +91,7 @@ def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
         stand_in.wake_owner(loop)
 
     standing_in = partial(stand_in.standing_in, call, loop)
-    with interrupting(call, loop):
+    with interrupting(call, loop):  # turns a time limit's signal into an interruption of the coroutine
         start(CATCH_UP_TURNS)
         while not is_done or (functions and functions.waiting):
             try:

@@ -19,11 +19,12 @@ from .redis_script import COUNTED, LARGE, STORED, UNANSWERED, Part
 
 
 def part_of(backend: Any, request: Any, result: Any) -> Part | None:
-    """What the script needs to count this result for its chord, or `None` if Celery has to count it."""
+    """What the script of `redis_script.py` needs to count this result, or `None` if Celery has to count it."""
     is_usual = not versions.IS_5_7 and request.id and request.group and type(request.group_index) is int
     # A part that runs again may be the last one, and counted already.
     if not is_usual or repeats.is_redelivered(vars(request)) or not backend._chord_zset:
         return None
+    # The script needs a sorted set (`_chord_zset`). Its member is Celery's own entry, which always begins with 1.
     try:
         value = str_to_bytes(backend.encode([1, request.id, SUCCESS, backend.encode_result(result, SUCCESS)]))
     except EncodeError:
@@ -40,8 +41,8 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
         return False
     outcome = redis_states.store(backend, path, task_id, value, SUCCESS, part)
     if outcome in (STORED, COUNTED):
-        worker_page.note_stored()
-    if outcome == UNANSWERED:
+        worker_page.note_stored()  # tells the health checks that the store takes results
+    if outcome == UNANSWERED:  # the connection has failed
         finish_unanswered_part(backend, request, result)
     elif outcome == STORED:  # the script leaves the last part to Celery, which sends the body
         backend.on_chord_part_return(request, SUCCESS, result)

@@ -20,9 +20,9 @@ MISSING = object()
 
 @cache
 def install() -> None:
-    require_stock(Settings, "__getitem__")
+    require_stock(Settings, "__getitem__")  # raises if the app has replaced it
     converters = (utils._old_key_to_new, utils._new_key_to_old)
-    path = FastPath(lambda: None)
+    path = FastPath(lambda: None)  # no callback; `runs` turns false if the app replaces what the path `bypasses`
     path.bypasses(Settings, "_to_keys", "_key", "__missing__")
     path.bypasses(ChainMap, "__getitem__")
     path.bypasses(DictAttribute, "__getitem__")
@@ -53,7 +53,7 @@ def install() -> None:
                     return value
             raise KeyError(*arguments)
         except Exception as error:
-            hide_frames(error)
+            hide_frames(error)  # so that the traceback is Celery's
             raise
 
     original = replace_directly(Settings, __getitem__)

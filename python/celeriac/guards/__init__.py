@@ -111,6 +111,7 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
         repeats.check_revoked(name, task_id, request)
         if repeats.may_be_repeated(request):
             body = repeats.decoded(*body)
+            # A step of a chain that has succeeded before does not run again, and gets its outcome from here.
             if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):  # the message's embed
                 return outcome
     if errbacks.HEADER in request:  # the task is the errback of a Rust task
@@ -124,7 +125,7 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
         ending.CURRENT.reset(token)
         if end.writes or end.channels:  # writes have failed, or RabbitMQ has yet to confirm messages
             end.finish()
-        end.is_over = True
+        end.is_over = True  # `ending.current()` no longer returns it
     if outcome[0]:  # the task has failed
-        tracebacks.release(outcome[1])
+        tracebacks.release(outcome[1])  # frees the local variables in its traceback
     return outcome

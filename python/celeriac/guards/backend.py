@@ -52,7 +52,7 @@ def install(backend: Any) -> None:
 
 
 def mute(cls: type, name: str) -> None:
-    """Skips Celery's subscription to the results of tasks that an end sends. Nobody reads them, and it could fail."""
+    """Skips subscribing to results while an end sends tasks (`is_calling`). Nobody reads them, and it could fail."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
         return None if (end := ending.current()) and end.is_calling else original(*args, **kwargs)
@@ -77,7 +77,7 @@ def guard(cls: type, name: str) -> None:
         if end.confirms_first and state:  # only before a state: a chord's setup holds the connection
             end.confirm()
         if not reachability.can_be_asked(backend):  # a result of `rpc://` is a message
-            return ending.writing(call)
+            return ending.writing(call)  # counts the writes within the call as part of the end
         arguments.pop("encoded", None)  # an option of `fast/`, which only the first attempt uses
         return ending.writing(make_or_keep, end, backend, call, name, arguments)
 
@@ -90,7 +90,7 @@ def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> A
     if retries.may_be_outdated(state):  # a `RETRY` whose retry is due, and may have stored its outcome already
         call = partial(retries.store, backend, call, task_id)
     try:
-        answer = reachability.on_primary(backend, call)
+        answer = reachability.on_primary(backend, call)  # repeats a write that a replica has refused
     except Exception as error:
         if state in states.READY_STATES:
             is_outage = reachability.is_unreachable(error) or reachability.is_overloaded(error)
@@ -106,9 +106,9 @@ def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, argum
     error, is_retry = None, name == "store_result" and arguments.get("state") == states.RETRY
     if is_retry or not end.writes or reachability.is_in_transaction(backend):  # otherwise it queues up
         try:
-            return ending.unhurried(call)
+            return ending.unhurried(call)  # pauses the time limits
         except Exception as failure:
-            # A chord that Redis keeps in a list, not a sorted set, would count a repeated part twice.
+            # Before Celery 5.7, a chord that Redis keeps in a list, not a sorted set, counts a repeated part twice.
             is_listed = name == "on_chord_part_return" and not getattr(backend, "_chord_zset", True)
             if not may_wait(end, backend, failure) or (is_listed and not versions.IS_5_7):
                 raise
@@ -126,7 +126,7 @@ def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
         if state == states.STARTED:
             return None
         if reachability.is_full(error) and is_broker(backend):
-            publishing.report_refusal(end, error)
+            publishing.report_refusal(end, error)  # no task starts until the broker takes messages again
         raise
 
 

@@ -1,6 +1,6 @@
 """Pickles a *write*, a message or a call of the result backend that has failed for now (`guards/ending.py`).
 
-The messenger (the Rust process) holds it until `main/writer.py` has repeated it.
+The messenger holds it until `main/writer.py` has repeated it.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ from kombu import serialization
 
 from .. import wire
 
-#: The kinds of writes (`crates/python/src/host/batch.rs`). `DEFERRED` is the result of a child that has died. A probe
-#: only tests whether the broker takes messages again, and no task starts until a blocking one succeeds.
+#: The kinds of writes (`crates/python/src/host/batch.rs`). `UNSENT` is a message that a shutdown gives up, `FAILURE` is
+#: the state of a failed or revoked task, and `DEFERRED` is the result of a child that has died. A probe only tests
+#: whether the broker takes messages again, and no task starts until a blocking one succeeds.
 MESSAGE, UNSENT, STATE, FAILURE, DEFERRED = "message", "unsent", "state", "failure", "deferred"
 PROBE, BLOCKING_PROBE = "probe", "blocking probe"
 

@@ -1,4 +1,4 @@
-"""Chooses the runner of a worker, and imports only that one."""
+"""Chooses the *runner* of a worker, celeriac's class for its kind of pool, and imports only that one."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ def create_runner(worker: Any) -> Runner:
     if special := next(filter(needs_celery_pool, worker.app.tasks.values()), None):
         if name in ("asyncio", "spawn"):
             sys.exit(f"Error: {special.name} has its own Request or Strategy; use the prefork pool, not {name}")
-        _, module, runner = CUSTOM
+        _, module, runner = CUSTOM  # only Celery's own pool classes can run such a task
     elif name == "prefork" and getattr(worker, "pool_start_method", conf.get("worker_pool_start_method")) == "spawn":
         name, runner = "spawn", "Spawn"
     if feature := FEATURES.get(runner):
         installed.require(feature)
-    frames.register_package()
+    frames.register_package()  # lets `inspect` find the source of celeriac's embedded modules
     created: Runner = getattr(import_module(f"{__package__}.{module}"), runner)(worker, name)
     return created

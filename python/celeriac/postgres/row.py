@@ -59,14 +59,14 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_
 
 
 def kind_of(properties: Mapping[str, Any], headers: Mapping[str, Any]) -> dict[str, Any]:
-    """The facts of a task or of a result."""
+    """The facts of a task or of a result. The server revokes by `task_id`, and by `stamps`, pairs of name and value."""
     correlation_id = properties.get("correlation_id")
     # A task of protocol 1 has no headers, and its id is the `correlation_id`. Unlike a result, it has a `reply_to`.
     is_of_protocol_1 = properties.get("reply_to") is not None
     task_id = headers.get("id") if "task" in headers else correlation_id if is_of_protocol_1 else None
     if task_id is None:
         return {} if correlation_id is None else {"is_result": True}
-    facts: dict[str, Any] = {"task_id": text_of(task_id)}
+    facts: dict[str, Any] = {"task_id": text_of(task_id)}  # as a text that PostgreSQL can store
     if isinstance(stamps := headers.get("stamps"), Mapping) and (pairs := list(filter(None, pairs_of(stamps)))):
         facts["stamps"] = pairs
     if (due := due_of(headers.get("eta"))) is not None:
@@ -85,6 +85,7 @@ def due_of(eta: Any) -> float | None:
 
 def read(envelope: bytes, added_headers: str | None, is_redelivered: bool) -> dict[str, Any]:
     """The arguments of kombu's `Message`. An invalid envelope has none, so a worker rejects the message."""
+    # The server has added `added_headers` (JSON), for example to flag a revoked task.
     try:
         fields = loads(envelope)
         properties = dict(fields["properties"])

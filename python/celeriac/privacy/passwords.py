@@ -13,6 +13,7 @@ from ..compat.patch import wrap
 
 MASK = "********"
 #: A URL's `://user:password@`, whose password may have any character. `host:123` before a path or query is no login.
+#: The password contains no `://`, and ends at the first `@` that no other follows before a slash or a space.
 LOGIN = r"(://:|://[^\s:/\[]+:(?!\d+[/?]))(?:(?!://).)*?@(?![^\s/]*@)"
 PARAMETER = r"(?i)([?&;](?:[\w.-]*(?:odbc_connect|pass|prox|pwd|secret|token)[\w.-]*|[\w.-]*key)=)[^&\n]*"
 SECRET_NAME = "(?i)pass|secret|token"

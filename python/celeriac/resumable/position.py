@@ -36,8 +36,8 @@ class Position:
 
     def __init__(self, run: Run, name: str, source: Source, own_state: list[Any]) -> None:
         self.run, self.name, self.source = run, name, source
-        self.scope = run.begin(name)
-        if run.steps:
+        self.scope = run.begin(name)  # the scope around this loop
+        if run.steps:  # the steps that have begun and not ended
             raise CheckpointError(f"{name!r}: a loop cannot run beside a step")
         self.data = self.scope.data
         self.states = States([*(run.loops[-1].states if run.loops else ()), *own_state])
@@ -53,7 +53,7 @@ class Position:
         self.is_routine = False
         source.start(self.data["cursors"].get(name), self.discard)
         for begun in self.data["inner"].get(name, [])[-1:]:
-            source.begin_with(begun.get("rows", []))
+            source.begin_with(begun.get("rows", []))  # first, as the item's steps may have taken them out of the filter
 
     def resume(self) -> None:
         states = self.data["states"].get(self.name, [])
@@ -65,7 +65,7 @@ class Position:
         if refusal:
             raise CheckpointError(f"{self.name!r} {refusal}, or rename the loop to start it anew")
         self.source.ends = self.data["ends"].get(self.name)
-        self.states.restore(self.run.copy(self.name, states))
+        self.states.restore(self.run.copy(self.name, states))  # `copy` is a round trip through the serializer
 
     def open(self, iterator: Callable[[], Any]) -> None:
         """Registers the loop as the innermost one of the run. `iterator` is a weak reference to its generator."""
@@ -88,7 +88,7 @@ class Position:
         item = self.run.copy(self.name, self.source.identity(self.key))
         before = self.states.storable(self.run, self.finished[1])
         begun: list[Record] = self.data["inner"].get(self.name, [])
-        rows = self.source.rows(self.key)
+        rows = self.source.rows(self.key)  # the cursors by which a later run can fetch this item again, if any
         # A batch stays the same item although some of its rows have been deleted.
         data = next((one for one in begun if is_same(one["item"], item) or shares_a_row(one, rows)), None)
         others = [one for one in begun if one is not data and not one.get("rows")]
@@ -127,8 +127,8 @@ class Position:
             raise CheckpointError(f"{self.name!r}: a step or loop must end within the item in which it has begun")
         while run.loops[-1] is not self:  # an inner loop was left by `break`; resuming it is an error
             run.loops.pop().is_routine = False
-        run.require_commit(self.name)
-        self.states.check_arguments()
+        run.require_commit(self.name)  # raises within an open database transaction
+        self.states.check_arguments()  # raises if the task has changed the object that it passed as `state=`
         if not run.is_in_handler():  # the task is not handling an exception
             run.on_progress(self.scope, self.name)  # warns if the run has skipped an `awaited` step or loop
         if self.name in self.data["inner"]:  # an earlier run may have begun this item
@@ -184,7 +184,7 @@ class Position:
         self.run.keep_cursors()  # writes the other loops
         for table in "cursors", "states", "inner":
             self.data[table].pop(self.name, None)
-        self.run.renew_record(self.name)
+        self.run.renew_record(self.name)  # copies the changed scopes into the record of the run
 
 
 def shares_a_row(begun: Record, rows: list[Any]) -> bool:

@@ -46,8 +46,6 @@ pub(super) struct Parsed {
     pub command: Command,
 }
 
-/// Reads a command line.
-///
 /// # Errors
 /// When it is wrong, or asks for help or the version.
 pub(super) fn parse<Arguments>(args: Arguments) -> Result<Parsed, clap::Error>

@@ -68,7 +68,7 @@ pub(super) async fn broadcast(
     let mut mailbox = Mailbox::open(publisher, &topology).await?;
     let replies = ask(&mut mailbox, app, &ticket, (&address, message), options, heard).await;
     mailbox.close().await;
-    publisher.note_outcome(&mailbox.connection, &replies);
+    publisher.note_outcome(&mailbox.connection, &replies); // so it forgets a connection that is lost
     Ok(stored.and(replies)?)
 }
 

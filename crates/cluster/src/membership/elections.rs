@@ -35,7 +35,6 @@ pub(super) use ballot::CANNOT_WIN;
 use election::{Candidacy, Decision, Election};
 pub(super) use view::ClusterView;
 
-/// The most elections that are kept.
 const MAX_ELECTIONS: usize = 1_000;
 /// The most undecided elections in which this worker is a candidate. Each stores its action, which may be large.
 const MAX_CANDIDACIES: usize = 100;
@@ -148,6 +147,7 @@ impl Elections {
         if known == Some(clock) {
             return Ok(());
         }
+        // A known candidate with another clock uses the id again.
         if known.is_some() && election.decision.is_some() {
             election.reopen(view.now);
         }
@@ -187,7 +187,7 @@ impl Elections {
             if election.expire_candidacy(view.now) {
                 actions.push(Action::Expired(id.clone()));
             }
-            election.expire(view.now)
+            election.expire(view.now) // forgets an old decision, and returns whether anything is left
         });
     }
 
@@ -244,7 +244,6 @@ impl Elections {
         }
     }
 
-    /// Tells the leader of some of our candidacies.
     fn tell_leader_of(
         &mut self,
         view: &ClusterView<'_>,

@@ -67,7 +67,6 @@ impl RevocationSync {
         }
     }
 
-    /// Starts a comparison with the leader if one is due.
     pub(super) fn tick(&mut self, leader: Key, cx: &mut Context<'_>) {
         if self.due.is_none_or(|due| due > cx.now.steady) {
             return;

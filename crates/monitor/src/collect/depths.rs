@@ -1,4 +1,5 @@
 //! Asks the broker and the limit store how many messages wait in each queue.
+//! The monitor `is_watched` after a recent request for a page, and `is_scraped` after one for its metrics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             next_search = start + (start.elapsed() * 100).max(Duration::from_secs(30));
         }
         let start = Instant::now();
-        // While the store is away, its last numbers stand.
+        // `own_limited` lists the tasks of this broker. While the store is away, its last numbers stand.
         let read = || monitor.client.own_limited(Query { still: STILL_KEYS, entries: 1, ..Query::default() });
         // The first attempt may only find that an idle connection is closed.
         let listing = if let Ok(listing) = read().await { Ok(listing) } else { read().await };

@@ -207,7 +207,7 @@ impl Task {
         let start_of_retried =
             oldest.filter(|_| state == State::Retrying).and_then(|attempt| attempt.started);
         let newest_retries = self.attempts.last().map_or(0, |attempt| attempt.retries);
-        // The event ends a running attempt if there is one, and otherwise the one that has come furthest.
+        // The numbers are ranks: the event ends a running attempt if there is one, else the one that has come furthest.
         let attempt = self.attempt(event, |attempt| match attempt.state {
             State::Started => Some(if attempt.started == start_of_retried { 4 } else { 3 }),
             _ if attempt.ended.is_none() => Some(if attempt.started.is_some() { 2 } else { 1 }),

@@ -52,7 +52,6 @@ impl Term {
     }
 }
 
-/// A word of the filter.
 #[derive(Default)]
 struct Word {
     key: Option<String>,

@@ -69,7 +69,7 @@ impl Step for WorkerSteps {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        self.main.checkpoints().bind(consumer);
+        self.main.checkpoints().bind(consumer); // this and `calls` answer Python's requests from now on
         self.calls.bind(self.consumer.get_or_init(|| consumer.clone()));
         if self.state == State::Stopped {
             self.state = State::Running;

@@ -63,7 +63,6 @@ struct Tagged {
 }
 
 impl SessionAcks {
-    /// Registers a delivery, and returns its handle.
     pub(crate) fn deliver(self: &Arc<Self>, tag: u64) -> AckHandle {
         self.tags().deliver(tag);
         AckHandle::new(Kind::Session(Tagged {

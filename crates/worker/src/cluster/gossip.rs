@@ -1,8 +1,7 @@
 //! The step that receives the messages of other workers (`celery/worker/consumer/gossip.py`). `celeriac_cluster`
 //! decides what follows from them.
 //!
-//! *Watchers* are the few workers that read all heartbeats. One of them, the leader, tells the others of changes. If the broker
-//! refuses what that needs, a worker falls back to *classic* gossip, in which it reads all heartbeats itself.
+//! If the broker refuses gossip by watchers, a worker falls back to *classic* gossip, and reads all heartbeats.
 
 mod answers;
 mod classic;
@@ -36,7 +35,6 @@ const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the start waits until this worker hears of the others.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Receives messages of the other workers, and takes part in elections.
 pub(crate) struct Gossip {
     handlers: Arc<Handlers>,
     running: Option<(Arc<Consumer>, JoinHandle<()>)>,

@@ -59,7 +59,8 @@ pub(super) async fn pass(
 }
 
 /// Fails the task of a case only if it has certainly not ended, and its id has no other run. In doubt, its
-/// outcome is unknown. `search` looks for such a run. `may_postpone` says that the judge has attempts left.
+/// outcome is unknown. `search` looks for such a run, which is `Held` by a worker or as a countdown, or `MayWait` in
+/// the queue. `may_postpone` says that the judge has attempts left.
 pub(super) async fn carry_out(
     consumer: &Consumer,
     log: &RecoveryLog,

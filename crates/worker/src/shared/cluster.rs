@@ -57,7 +57,6 @@ pub struct Cluster {
 impl UnwindSafe for Cluster {}
 impl RefUnwindSafe for Cluster {}
 
-/// The mailbox that mingle has opened for gossip.
 pub(crate) struct ClusterMailbox {
     pub(crate) mailbox: Mailbox,
     /// The last beat of a leader that was received.
@@ -193,7 +192,6 @@ impl Cluster {
         lock(&self.won)
     }
 
-    /// Opens the mailbox of this worker on the cluster exchange.
     pub(crate) async fn open_mailbox(&self, broker: &BrokerConnection) -> Result<Mailbox, Error> {
         let keys = [ALL.to_owned(), Key::Node(self.node).to_string()];
         let topology = self.exchange.mailbox(&Uuid::new_v4().to_string(), &keys);

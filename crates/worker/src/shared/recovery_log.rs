@@ -99,6 +99,7 @@ impl RecoveryLog {
             false => Arc::new(PublisherConnection::new(broker.transport.clone())),
         };
         if let Some(lost_after) = settings.lost_after {
+            // After this silence, the publisher tries a new connection, well before this worker would count as dead.
             publisher.limit_silence(WRITE_TIMEOUT.max(lost_after / 3));
         }
         RecoveryLog {
@@ -190,6 +191,7 @@ impl RecoveryLog {
                 Task::Early(task)
             }
         };
+        // Waiting pays only if a success of this run lets the second delivery be skipped (`may_replace_repeat`).
         let is_awaited =
             self.settings.policy.always_waits() || info.may_replace_repeat(self.settings.confirms_sends);
         Some(self.entry(serial, state, task, is_awaited))
@@ -280,8 +282,7 @@ impl RecoveryLog {
         Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
     }
 
-    /// Counts the messages and consumers of the log, or of the queue of *referrals*: the verdicts that the judge leaves
-    /// to other workers.
+    /// Counts the messages and consumers of the log, or of the queue of *referrals*, the cases for other workers.
     pub(crate) async fn load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let (connection, transport) = (self.broker.current()?, &*self.broker.transport);
         if transport.quirks().logs_missing_queues {

@@ -1,4 +1,5 @@
-//! Interrupts many tasks at once: when the connection to the broker is lost, and at a cold shutdown.
+//! Interrupts many tasks at once: when the connection to the broker is lost, and at a cold shutdown. Every kind of pool
+//! but threads `ends_tasks`, and only asyncio `is_cooperative`. A *token* is the pool's number for a request.
 //!
 //! ```text
 //! worker               cancel.rs                                             children
@@ -122,7 +123,7 @@ impl Cancellation {
                         let timeout = if may_retry { RETRY_TIMEOUT } else { delivery::UNWIND_TIMEOUT };
                         delivery::end_job(state, id, token, timeout);
                         if let Some(process) = state.processes.get_mut(id) {
-                            process.is_interrupted = true;
+                            process.is_interrupted = true; // so its exit is expected
                         }
                     }
                     Kind::Asyncio => coroutines.push(token),

@@ -232,6 +232,7 @@ impl Driver {
         let now = time(&consumer);
         let actions = match &mut *consumer.cluster.membership() {
             Some(Membership::Watch(watch)) => {
+                // `look_at_ids` lends the revoked ids. It notices a change by their number, unless it is told of one.
                 let may_change_revokes =
                     matches!(input, Input::Message(Message::Revokes(_) | Message::Delta { .. }));
                 consumer.revokes.look_at_ids(may_change_revokes, |revoked| watch.handle(input, revoked, now))

@@ -136,6 +136,7 @@ async fn wait_for_greeter(
     timeouts: Timeouts,
 ) -> Result<Option<Answer>, Obstacle> {
     loop {
+        // `late_share` is a random number in `0..1` that is seldom small, so few workers end their pause early.
         let pause = MAX_PAUSE.min(LAGS * timeouts.lag).mul_f64(late_share(CROWD));
         if let Some(answer) = talk.answer(pause).await? {
             return Ok(Some(answer));

@@ -61,8 +61,8 @@ fn queue(control: &ControlSettings) -> Queue {
     queue
 }
 
-/// Declares the inbox, so that no policy adds old commands to the app's dead letters. An inbox that exists
-/// without these arguments stays as it is.
+/// Declares the inbox with dead letters that reach no queue, so that no policy adds old commands to the app's dead
+/// letters. An inbox that exists without these arguments stays as it is.
 async fn declare(connection: &dyn Connection, control: &ControlSettings) -> Result<QueueLoad, Error> {
     let nowhere = Some("celeriac.nowhere".to_owned());
     let own = Queue {
@@ -108,7 +108,7 @@ pub(super) async fn ask(
             keeper.needs_reader.notify_one();
         }
         if timeout(polls.pause(), answers.changed()).await.is_ok() {
-            return answers.borrow().clone().map_or(Ok(()), Err);
+            return answers.borrow().clone().map_or(Ok(()), Err); // an error says why no answer will come
         }
     }
 }

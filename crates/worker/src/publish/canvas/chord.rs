@@ -44,7 +44,6 @@ pub(crate) struct Chords {
     pub(crate) join_timeout: Duration,
 }
 
-/// The task that has ended.
 #[derive(Clone, Copy)]
 pub(crate) struct Ended<'a> {
     pub(crate) headers: &'a TaskHeaders,
@@ -66,7 +65,6 @@ pub(super) struct Chord<'a> {
     pub(super) body: &'a Signature,
 }
 
-/// Tasks that never run.
 struct Abandoned {
     tasks: Unreached,
     failure: TaskMeta,
@@ -298,7 +296,6 @@ impl Chords {
         self.outbox.writes.insist(Write::to_store("workflow", ended.headers), |_| attempt()).await
     }
 
-    /// Sends signatures on behalf of a task.
     pub(crate) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
         let parent = Some((parent, &*self.outbox));
         SignatureSender { producer: &self.producer, store: &*self.store, parent, kept: None }

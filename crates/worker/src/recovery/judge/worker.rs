@@ -1,5 +1,6 @@
 //! What the judge knows of one worker, and what that worker's silence means for each of its *records*, the entries of
-//! the recovery log that say which tasks it runs. A *pulse* is the time between two of its heartbeats.
+//! the recovery log that say which tasks it runs. A *pulse* is the time between two of its heartbeats. A record is
+//! `Open` while its task runs, and `Abandoned` if the task will get no outcome. A *draining* worker is shutting down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,6 +86,7 @@ impl Worker {
             Task::Returned(calls) => calls.contains(call),
             Task::Late(late) if late.call == *call && record.state == State::Open => {
                 // A record with `reply_to` is a question to the judge, so its task has not started yet.
+                // `deaths` counts the workers that have died with the task before.
                 let is_first_run = late.deaths == 0 && late.reply_to.is_none();
                 self.is_draining() || (is_first_run && self.may_live(record))
             }

@@ -90,7 +90,6 @@ impl Permits {
         }
     }
 
-    /// The number of requests that have a permit.
     pub(crate) fn in_use(&self) -> usize {
         lock(&self.table).in_use
     }
