@@ -47,8 +47,7 @@ pub struct AmqpTransport {
     heartbeat: u16,
     /// Whether a worker asks for one prefetch count for its whole channel. Without it, the server's version decides.
     global_qos: Option<bool>,
-    /// Makes sure that unknown parameters are logged once.
-    warning: Arc<Once>,
+    warning: Arc<Once>, // of unknown parameters
     password: Option<Arc<PasswordProvider>>,
     /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
     /// is the limit that it has named.

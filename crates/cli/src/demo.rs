@@ -81,10 +81,10 @@ async fn play(folder: &Path, dir: &Path, cluster: &mut Cluster, monitor: Option<
     };
     cluster.start(&app).await?;
     let (summary, first) = hash(folder, &app, cluster).await?;
-    cluster.reports(summary.redelivered).await?;
+    cluster.reports(summary.redelivered).await?; // waits until the others have logged its loss
     print!("\n{summary}");
     if let Some(url) = url {
-        cluster.add().await?;
+        cluster.add().await?; // replaces the killed worker
         println!("\nThe cluster now runs the tasks of a sample shop. Open {url} and stop it with Ctrl+C.");
         match shop::run(&app).await? {}
     }

@@ -9,6 +9,9 @@
 //! | a worker of celeriac | the field `celeriac_held` of its heartbeats, which costs no further message |
 //! | any other worker | `active` in its heartbeats; `reserved` and `active` by remote control if that leaves doubt |
 //!
+//! A [`Holding`] sums up the workers of a queue: `spoke` is the oldest of their last statements, `departed` is when one
+//! last left, `are_present` says that one is online, and `are_vague` that one may hold more than it has stated.
+//!
 //! A zero stops the last worker, so every source must confirm it. Without that the number is unknown, while a
 //! positive one stands as a lower bound: one mute worker must not keep a queue from getting more.
 //!
@@ -96,6 +99,7 @@ impl Due {
             self.unexplained = Some(now);
         }
         if let Some(known) = workers.countdowns {
+            // Capping `first`, the earliest ETA, ends the subtraction after `TRUST`.
             self.countdowns = Some(Countdowns { first: known.first.min(now + TRUST), ..known });
         } else if workers.departed + TRANSIT < now {
             let was_emptied = has_shrunk && last.is_some_and(|last| last.consumers == Some(0));

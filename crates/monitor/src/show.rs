@@ -219,6 +219,7 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
         Err(celeriac_broker::Error::Unsupported { .. }) => None,
         depth => Some(depth? + depths::limited(client).await.waiting_in(name)),
     };
+    // A lower bound for the age of the queue's oldest message.
     let least_age = db.map(|db| backlog::least_age(db, name, now())).transpose()?.flatten();
     let scheduled = Scheduled::read(client, name, LISTED).await?;
     let mut waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await, scheduled)?;

@@ -16,7 +16,6 @@ use crate::server::Server;
 use crate::tls::{self, Tls};
 use crate::urls::Urls;
 
-/// The sentinels of one master.
 #[derive(Debug)]
 pub(crate) struct Sentinels {
     hosts: Vec<(String, u16)>,

@@ -91,7 +91,7 @@ impl Connection for RedisConnection {
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
         self.state.check()?;
-        owner::register(&self.state).await?;
+        owner::register(&self.state).await?; // starts the heartbeats that protect its leases
         let (session, inbox) = RedisSession::open(&self.state, &self.fanout, prefetch);
         Ok((Arc::new(session), inbox))
     }
@@ -191,7 +191,7 @@ impl Connection for RedisConnection {
     }
 
     async fn close(&self) {
-        // Leases that were taken over from a lost connection are requeued first. If that fails, other workers do it.
+        // Leases that it `carries` for a lost connection are requeued first. If that fails, other workers do it.
         if carried::carries(&self.state) && carried::give_up(&self.state).await.is_err() {
             self.state.abandon_leases();
         }

@@ -46,7 +46,6 @@ impl Tls {
         Ok(ssl.build())
     }
 
-    /// A new context with the protocol versions and the ciphers.
     fn protocol(&self) -> io::Result<SslContextBuilder> {
         let mut ssl = SslContext::builder(SslMethod::tls_client())?;
         // A server that dies sends no `close_notify`. The protocols notice a truncated message themselves.

@@ -31,7 +31,7 @@ async def send(signature: Signature, *, timeout: float | None = None, **options:
     """
     app, current_app = app_of(signature, "send"), _state._get_current_app()
     parent = _state.get_current_worker_task()
-    request, callers_queue = parent and parent.request, app.thread_oid
+    request, callers_queue = parent and parent.request, app.thread_oid  # the thread's queue for `rpc://`
     depth = _eager_depth.get() + 1 if app.conf.task_always_eager else 0
 
     def apply() -> Any:
@@ -40,13 +40,13 @@ async def send(signature: Signature, *, timeout: float | None = None, **options:
             if depth:
                 _eager_depth.set(depth)
                 return signature.apply_async(**options)
-            if isinstance(app.backend, RPCBackend):
+            if isinstance(app.backend, RPCBackend):  # its results go to one queue for all of the app's threads
                 return Replies.of(app.backend).send(signature, options, callers_queue)
-            with unsubscribed(app.backend):
+            with unsubscribed(app.backend):  # with `detach`, the result gets no subscription, and polls instead
                 return detach(signature.apply_async(**options))
 
     # Eager tasks save and restore a global of Celery's, so they may nest but not overlap.
-    threads = shared((send, app, depth), lambda: Threads(1 if depth else THREADS))
+    threads = shared((send, app, depth), lambda: Threads(1 if depth else THREADS))  # one pool for each such key
     return await threads.call(apply, timeout, "The send timed out. The task may still be sent.")
 
 

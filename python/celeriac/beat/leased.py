@@ -66,7 +66,7 @@ class Lease:
             if not self.is_standalone:
                 self.is_standalone = True
                 self.service.warn_of_standalone(link.heard["standalone"])
-            with link.busy():
+            with link.busy():  # delays SIGTERM and SIGINT, and sets `busy_since`
                 return own_tick()
         pause = 1 if self.term is None else min(self.next_tick - time.monotonic(), 1)
         if "term" in link.heard:
@@ -77,11 +77,11 @@ class Lease:
             self.link = self.term = None
             time.sleep(1)
         elif pause > 0:
-            link.serve(pause)
+            link.serve(pause)  # waits for the messenger's next message
         else:
             with link.busy():
                 self.lead(scheduler, own_tick)
-        return 0
+        return 0  # the pause before the next tick; this one has waited already
 
     def connect(self, scheduler: Any) -> Link:
         # Only instances with the same `version` compete for a lease: they have the same entries, or the same database.
@@ -96,7 +96,7 @@ class Lease:
         if term is None or self.link is None:
             return
         self.term, last_runs = term[0], dict(term[1])
-        # The scheduler is behind if a run is later than its knowledge. Without any last runs, `STALE` decides.
+        # It is behind if the broker has a run from after `current_at`. Without any last runs, `STALE` decides.
         is_behind = max(last_runs.values(), default=now() - STALE * entries.SECOND) > self.current_at
         if not self.current_at or (is_behind and not has_own_store(scheduler)):
             scheduler = self.replace(scheduler)
@@ -111,7 +111,7 @@ class Lease:
         if not isinstance(scheduler, beat.PersistentScheduler):
             scheduler.sync_every_tasks = 1  # the class stores its state after each run
         if not self.link.heard.get("publishes"):
-            vars(scheduler)["producer"] = capturing(scheduler, self.send)
+            vars(scheduler)["producer"] = capturing(scheduler, self.send)  # it passes its messages to `send`
 
     def replace(self, scheduler: Any) -> Any:
         """A new scheduler reads what other instances have stored meanwhile."""
@@ -121,7 +121,7 @@ class Lease:
         self.service.app.conf.beat_schedule.update({name: copy(fields) for name, fields in self.configured.items()})
         self.service.scheduler = self.new_scheduler()
         signals.beat_init.send(sender=self.service)
-        if self.service.embedding:
+        if self.service.embedding:  # `worker -B`
             signals.beat_embedded_init.send(sender=self.service)
         return self.service.scheduler
 
@@ -134,7 +134,7 @@ class Lease:
             self.term = None
             return
         self.next_tick = time.monotonic() + (pause or 0)
-        if pause and scheduler.should_sync():
+        if pause and scheduler.should_sync():  # as in Celery's `Service.start`
             scheduler._do_sync()
 
     def apply_entry(self, own: Callable[..., Any], entry: Any, *args: Any, **kwargs: Any) -> Any:

@@ -20,7 +20,8 @@ def install(app: Any, path: FastPath) -> None:
     if app.amqp.Producer is not Producer:
         raise Unavailable("the app has its own producer class")
     for owner in (Producer, amqp.Message, serialization.GenericContent):
-        require_stock(owner)
+        require_stock(owner)  # raises `Unavailable` if the app has patched it
+    # The functions that the code below skips. Once the app patches one of them, `path.runs()` is false.
     path.bypasses(messaging, "maybe_declare")
     path.bypasses(common, "_maybe_declare")
     path.bypasses(serialization, "dumps", "_write_table", "_write_item")
@@ -54,7 +55,7 @@ def install(app: Any, path: FastPath) -> None:
             return exchange
         return original_copy(self)
 
-    amqp_sends.install(path)
-    original_copy = replace_directly(Exchange, __copy__)
-    original_declare = replace(Producer, maybe_declare)
+    amqp_sends.install(path)  # speeds up py-amqp's writes and its reads of confirms
+    original_copy = replace_directly(Exchange, __copy__)  # like `replace`, but visible in tracebacks
+    original_declare = replace(Producer, maybe_declare)  # patches the method of that name
     original_serialize = replace(amqp.Message, _serialize_properties)

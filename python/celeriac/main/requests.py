@@ -37,8 +37,6 @@ NOTIFICATIONS = ("log", "signal", "quiet", "task")
 
 
 class Exit(NamedTuple):
-    """How the main process ends."""
-
     code: int
     restart: bool = False
 
@@ -47,7 +45,7 @@ class Requests:
     def __init__(self, worker: Any, link: Link) -> None:
         self.worker = worker
         self.link = link
-        self.phases = Phases(worker)
+        self.phases = Phases(worker)  # runs the app's bootsteps
         self.revokes = revokes.Revokes(worker.app)
         self.processes = Processes(worker.hub)
         #: Undoes the changes to the process when the worker ends.
@@ -112,14 +110,14 @@ class Requests:
         for name in ("celery.worker.control", "celery.worker.strategy"):
             logging.getLogger(name).addFilter(self.is_news)
             self.hooks.callback(logging.getLogger(name).removeFilter, self.is_news)
-        state.attach(self.worker.app)
-        self.worker.consumer.attach()
+        state.attach(self.worker.app)  # the messenger takes over the clock, and what the app has revoked
+        self.worker.consumer.attach()  # subscribes to changes of the cluster if the app uses `gossip`
         self.follow_receivers()
-        process_signals.forward_early(self.worker)
-        if self.worker.purge and has_store(app := self.worker.app):
+        process_signals.forward_early(self.worker)  # passes on the signals that came before the messenger took calls
+        if self.worker.purge and has_store(app := self.worker.app):  # `--purge` covers the limit store too
             from ..client.monitor import purge_limited
 
-            name_program(self.link.options)
+            name_program(self.link.options)  # tells `purge_limited` which `celeriac` to run
             if not purge_limited(app, app.amqp.queues.consume_from):
                 worker_logger.error("purge: The tasks that wait for their limits are not purged")
         if self.worker.options.get("beat"):
@@ -142,7 +140,7 @@ class Requests:
 
     def on_quiet(self) -> None:
         """The worker begins to shut down."""
-        self.worker.runner.quiet()
+        self.worker.runner.quiet()  # the runner is the pool
         if self.worker.beat:
             self.worker.beat.stop()
 
@@ -157,7 +155,7 @@ class Requests:
         state.send_stamps()
 
     def on_task(self, *task: Any) -> None:
-        self.worker.runner.receive(*task)
+        self.worker.runner.receive(*task)  # a task for one of Celery's own pool classes
 
     def on_pool(self, method: str, arguments: dict[str, Any]) -> None:
         getattr(self.worker.runner, "on_" + method)(**unpack(arguments))
@@ -201,7 +199,7 @@ class Requests:
         return plain(ask_provider(provider))
 
     def on_serializer(self, fd: int) -> None:
-        self.serve(serializer.Serializer, fd)
+        self.serve(serializer.Serializer, fd)  # translates between JSON and the app's serializers
 
     def on_writer(self, fd: int) -> None:
         """Starts the *writer*, which repeats the results and messages that a server refused at the end of a task."""

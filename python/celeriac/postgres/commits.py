@@ -81,15 +81,15 @@ class Commits:
             if self.open:
                 wait([self.bell.fd], pause - FIRST_PAUSE)
                 continue
-            self.is_running.release()
+            self.is_running.release()  # work may have come just before this, and then has started no thread
             if not (self.arrivals or self.events) or not self.is_running.acquire(blocking=False):
                 return
 
     def look(self) -> None:
         """Does one round of the thread's work, within `TIMEOUT`. A process that exits calls it a last time."""
-        token = LIMIT.set(monotonic() + TIMEOUT)
+        token = LIMIT.set(monotonic() + TIMEOUT)  # the deadline of all server calls below
         try:
-            with self.server.turn():
+            with self.server.turn():  # holds the lock of the process's connection
                 if os.getpid() == self.pid:
                     self.chores.run()
                     self.send_events()
@@ -118,6 +118,7 @@ class Commits:
         self.open = {one: self.open[one] for one in sorted(still_open, key=lambda one: self.open[one][1])}
 
     def update(self) -> None:
+        """Moves `arrivals` to the end of `open`, and drops the transactions that are too old or too many."""
         now = monotonic()
         for _ in range(len(self.arrivals)):
             transaction_id, queues = self.arrivals.popleft()

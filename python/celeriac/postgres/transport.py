@@ -33,7 +33,7 @@ class Connection:
         self.broker = broker_at(address)
         self.channels: set[Channel] = set()
         self.inbox = Inbox()
-        self.hub: Any = None
+        self.hub: Any = None  # kombu's event loop; with one, the connection wants messages all the time
         self.is_closed = False
         if not is_collecting():  # a send in the app's own transaction must not wait for a second connection
             self.broker.server.open()
@@ -64,9 +64,9 @@ class Connection:
             raise Lost("The connection is closed")
         self.inbox.raise_error()
         while self.inbox.arrivals:
-            subscription = self.inbox.arrivals.popleft()
+            subscription = self.inbox.arrivals.popleft()  # it is listed once for each delivery
             if delivery := subscription.take():
-                subscription.receive(delivery)
+                subscription.receive(delivery)  # calls the callback
                 if subscription.no_ack:
                     self.broker.poller.hurry()
                 return True
@@ -99,8 +99,8 @@ class Connection:
             self.unregister()
             for channel in list(self.channels):
                 channel.close()
-            self.inbox.ring()
-            self.broker.detach(self)
+            self.inbox.ring()  # wakes a waiting `drain_events`, which then raises `Lost`
+            self.broker.detach(self)  # the last one ends the process's connection to the server
 
 
 class Transport(base.Transport):

@@ -35,7 +35,7 @@ class Message:
         #: Tells calls with one id apart. `send_task` and other languages add no token, so the sending process serves.
         self.sender = self.token or str(request.get("origin") or "")
         self.handovers = request.get("celeriac_handovers") or 0
-        #: It is greater for each later message of a call.
+        #: Orders the messages of a call: the list is greater for each later one.
         self.number = [request.retries or 0, self.handovers]
         self.is_original = not (any(self.number) or self.failed_id)
         is_copy = request.get("celeriac_deliveries") is not None  # a worker has resent it after a crash
@@ -50,7 +50,7 @@ class Message:
         return str(uuid5(NAMESPACE_OID, call.encode(errors="replace").decode()))
 
     def new_record(self) -> Record:
-        """An empty record. A random id or a token determines its idempotency keys, so they survive its loss."""
+        """An empty record. Its `key` seeds the idempotency keys. A random id or a token makes that survive its loss."""
         first_id = self.failed_id or self.id
         unique = first_id if is_random(first_id) else self.token
         key = self.call_of(unique) if unique else None
@@ -62,11 +62,11 @@ class Message:
             return True
         if self.handovers:  # the run before it has replaced any older record
             return True
-        if self.token and "sender" in record:
+        if self.token and "sender" in record:  # two tokens decide for certain
             return bool(record["sender"] == self.token)
-        if not self.is_original:
+        if not self.is_original:  # a retry, also by `failed retry`, follows a run that has replaced any older record
             return True
-        if record.get("sender", self.sender) != self.sender:
+        if record.get("sender", self.sender) != self.sender:  # another process has sent it; a missing sender matches
             return False
         if self.request.get("x-death") and is_random(self.id):  # it is back from a dead-letter queue
             return True
@@ -86,7 +86,7 @@ class Message:
 
 
 def with_token(options: dict[str, Any]) -> dict[str, Any]:
-    """The options of `apply_async` for a call with a given id."""
+    """Adds a new token to the options of `apply_async` for a given id. A retry is no new call, and gets none."""
     headers = options.get("headers") or {}
     if options.get("retries") or RETRY_OF in headers:
         return options

@@ -3,7 +3,7 @@
 `Run` tracks the open steps and loops, refuses those that could not be resumed, and keeps their values in `record`
 (`record.py`). `StoredRun` adds what only a worker does: it stores that record, and stops. A `Scope` has the checkpoints
 of the task, or of one item of a loop. A loop's *cursor* is the key of its last finished item. The *place* is the
-last step or loop that has begun. A `Scope` (`scope.py`) warns if a later run works before that place, or misses it.
+last step or loop that has begun. `Scope.on_progress` and `on_end` warn if a later run works before it, or misses it.
 """
 
 from __future__ import annotations
@@ -56,14 +56,14 @@ class OpenLoop(Protocol):
 
     name: str
     scope: Scope
-    states: Any
-    is_routine: bool
+    states: Any  # the values of `loop.state`, of this loop and those around it
+    is_routine: bool  # whether the end of the current item needs only a new cursor
     #: A weak reference to the loop's iterator. After a `break` in `async for`, only its death shows the loop's end.
     iterator: Callable[[], Any]
 
     def scope_of_item(self) -> Scope | None: ...
 
-    def write(self) -> None: ...
+    def write(self) -> None: ...  # puts the cursor into its scope's data
 
 
 class Run:
@@ -112,7 +112,7 @@ class Run:
         run, loops = CURRENT.set(self), WITHIN_LOOPS.set(())
         ACTIVE.add(self)
         try:
-            with self.transactions.followed():
+            with self.transactions.followed():  # tracks the task's transactions of Django and SQLAlchemy
                 yield
         finally:
             ACTIVE.discard(self)
@@ -140,7 +140,7 @@ class Run:
             if len(scope.names) >= MAX_NAMES:
                 advice = "use each() for the loop around it"
                 raise CheckpointError(f"{name!r}: a task has at most {MAX_NAMES} steps and loops; {advice}")
-            scope.reach(name, self.is_in_handler())
+            scope.reach(name, self.is_in_handler())  # notes the name, and makes it the place outside of a handler
         self.require_commit(name)
         return scope
 
@@ -238,6 +238,6 @@ def current() -> Run:
         if getattr(task, "resumable", False):
             raise CheckpointError(f"{task.name} needs `from celeriac import each, step` at the top of its module")
         raise CheckpointError(f"{task.name} has steps, so it needs resumable=True")
-    if ACTIVE:
+    if ACTIVE:  # a run in another thread has probably started this one
         raise CheckpointError("this thread does not know its task; start it with contextvars.copy_context().run")
     return Run(current_app)

@@ -51,16 +51,16 @@ class StoredRun(Run):
         #: Whether the store has a step or an item that this run has finished.
         self.has_progress = False
         self.has_warned_of_step = False
-        self.uncommitted = self.transactions.uncommitted
+        self.uncommitted = self.transactions.uncommitted  # `holds_back()`: a finished step has uncommitted writes
         if not self.request.is_eager:
             self.transactions.include_outer()  # also follows transactions that began before the task
 
     def load(self) -> None:
         def stop_if_asked() -> None:
-            if stop := self.worker.ask(monotonic() - self.began, False):  # has_progress
+            if stop := self.worker.ask(monotonic() - self.began, False):  # `False`: it has stored no progress
                 raise self.worker.outcome(stop)
 
-        self.restore(self.saver.load(while_waiting=stop_if_asked))
+        self.restore(self.saver.load(while_waiting=stop_if_asked))  # it waits while the store fails
 
     def report(self, text: str) -> None:
         logger.warning("Task %s %s", self.message.label, text)
@@ -75,7 +75,7 @@ class StoredRun(Run):
     async def async_checkpoint(self, is_end: bool = False) -> None:
         self.keep_cursors()
         stop = await asyncio.wrap_future(in_thread(self.save_and_ask, is_end))
-        if stop == HANDOVER and self.has_advanced and len(self.steps) > 1:
+        if stop == HANDOVER and self.has_advanced and len(self.steps) > 1:  # other steps are open beside this one
             await self.wait_for_other_steps()
         if stop == HANDOVER and not self.is_saved():  # a concurrent step has ended
             stop = await asyncio.wrap_future(in_thread(self.save_and_ask, is_end))
@@ -89,7 +89,7 @@ class StoredRun(Run):
     def save_and_ask(self, is_end: bool) -> str | None:
         """Saves what is due, and returns why the task should stop. `is_end` means after a step or loop, not before."""
         saver = self.saver
-        if monotonic() >= saver.due or (is_end and not saver.is_failing):
+        if monotonic() >= saver.due or (is_end and not saver.is_failing):  # a failing store gets only timed attempts
             self.save()
         # After a handover has lost the record, the run's length causes no further one, or the task might never end.
         seconds = 0 if saver.has_lost_record else monotonic() - self.began
@@ -98,18 +98,18 @@ class StoredRun(Run):
             self.save()
         if saver.is_superseded:
             return SUPERSEDED
-        return None if is_end else stop
+        return None if is_end else stop  # a task stops only before further work
 
     def stop_if_possible(self, stop: str | None) -> None:
         now = monotonic()
-        self.due = now + self.pause
+        self.due = now + self.pause  # a loop's next checkpoint
         if now - self.last_chance > LONG_STEP and not self.has_warned_of_step:
             self.has_warned_of_step = True
             place = repr(self.record["step"]) if self.record["step"] else "its first checkpoint"
             text = "Task %s could not stop for %.0f s, up to %s: a deploy may not wait so long"
             logger.warning(text, self.message.label, now - self.last_chance, place)
 
-        is_idle = self.is_idle()
+        is_idle = self.is_idle()  # no step runs, and no exception is being handled
         if is_idle:
             self.last_chance = now
         can_hand_over = is_idle and self.has_progress and self.is_saved() and not self.uncommitted.holds_back()
@@ -133,7 +133,7 @@ class StoredRun(Run):
                 return self.hold_back(is_final)
             self.saver.save(record, is_final)
             if self.saver.stored is record:
-                self.has_progress = has_advanced and self.saver.store.is_shared
+                self.has_progress = has_advanced and self.saver.store.is_shared  # other processes can read the store
 
     def hold_back(self, is_final: bool) -> None:
         """Stores nothing new, because the record counts writes as done that are not committed yet."""
@@ -147,7 +147,7 @@ class StoredRun(Run):
         self.warn(f"has writes in a transaction that outlasts a step or item: {effect}")
         # The next item after the commit gets a checkpoint. A timed one would seldom fall right after a commit.
         self.uncommitted.after_commit(make_checkpoint_due)
-        if is_final and self.saver.stored:
+        if is_final and self.saver.stored:  # the last stored record is marked as final instead
             self.saver.save(self.saver.stored, is_final)
 
     def save_at_end(self, is_final: bool = False) -> None:
@@ -158,6 +158,7 @@ class StoredRun(Run):
             self.uncommitted.after_commit(lambda: in_thread(self.saver.amend, record).result())
 
     def start_over(self) -> None:
+        """Stores an empty record, so that the next run begins anew. A transaction of the task could undo the write."""
         kept: Record = {name: self.record[name] for name in ("handovers", "sender") if name in self.record}
         self.restore({**new_record(self.message.call), **kept})
         outside_of_loop(self.saver.save, self.record)
@@ -198,9 +199,9 @@ class StoredRun(Run):
         self.saver.is_closed = True
 
     def end_with_error(self, error: BaseException) -> None:
-        if isinstance(error, Ignore):
+        if isinstance(error, Ignore):  # the task has ended by its own choice, as after `replace`
             if not self.stop:
-                self.on_return()
+                self.on_return()  # warns if the run has not come as far as the last one
             self.saver.remove()
             return
         with suppress(CheckpointError):

@@ -20,24 +20,24 @@ def prepare(*descriptors: str) -> Callable[[], None]:
     fd, *known = map(int, descriptors)  # the socket to the messenger; only a spawned child gets further descriptors
     if known:
         titles.setproctitle("[celeryd]")
-        hook.check_celery()
+        hook.check_celery()  # imports Celery, and exits if its version is not supported
         from .. import spawn
 
-        titles.install()
+        titles.install()  # Celery sets its process titles through that module
         return partial(spawn.main, fd, *known)
     given = link.adopt(fd).options  # the command line, as the Rust command has parsed it
     patch(given.get("pool"))
-    hook.install(hook.CHANGES)
+    hook.install(hook.CHANGES)  # patches Celery's modules, so that celeriac runs their workers and schedulers
     # Celery is imported before the current folder is in the module path, where an app's `celery.py` would hide it.
     # `celery.apps.worker` is imported only after the app, whose logging setup could disable its logger (`logs.py`).
     hook.check_celery()
     from ..main import state, worker  # noqa: F401
 
-    state.install()
+    state.install()  # makes `celery.worker.state` show the messenger's state
     with hidden("pygments"):  # Celery's command would load it, for colours that a worker does not show
         from . import command
 
-    preloaded.before_app()
+    preloaded.before_app()  # this line and the next import what Celery's worker would have by now; apps rely on it
     preloaded.for_pool_option(given.get("pool"))
     titles.install()
     return partial(command.run, given)

@@ -19,7 +19,6 @@ use super::logfile::LogFile;
 use super::output::{Output, catch_up_before_panics};
 use super::signals::{Effect, ShutdownProgress, Signal};
 
-/// The signals that a worker handles.
 pub(super) struct Signals {
     terminate: Stream,
     interrupt: Stream,
@@ -30,10 +29,6 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen.
-    ///
-    /// # Errors
-    /// When a signal handler cannot be installed.
     pub(super) fn listen() -> Result<Self, Error> {
         let listen =
             |kind| signal(kind).map_err(|error| Error::system("cannot install signal handlers", error));
@@ -134,9 +129,6 @@ pub fn report(counters: &Counters) {
 }
 
 /// Starts the log in the file, else on standard error. There it has colours on a terminal, unless `no_color` is set.
-///
-/// # Errors
-/// When the file cannot be opened.
 pub(super) fn start_log(
     level: Level,
     format: Format,

@@ -34,7 +34,6 @@ const ALLOWANCE: Duration = Duration::from_secs(10);
 const USAGE: i32 = 2;
 const OWN_COMMAND: i32 = 42;
 
-/// Where the app comes from.
 pub enum Source {
     /// A new interpreter imports it. With `may_be_hidden`, a command `check` that the app adds to Celery runs instead.
     CommandLine { may_be_hidden: bool },
@@ -60,7 +59,7 @@ pub struct AppProcess {
     /// How long a server may take for each answer.
     pub timeout: Duration,
     main: Arc<MainProcess>,
-    is_stuck: Cell<bool>,
+    is_stuck: Cell<bool>, // a question has timed out
     _child: Child,
 }
 
@@ -120,7 +119,6 @@ impl AppProcess {
         from_value(answer).map_err(|error| error.to_string())
     }
 
-    /// Whether a question has timed out.
     pub fn is_stuck(&self) -> bool {
         self.is_stuck.get()
     }
@@ -159,7 +157,7 @@ impl Drop for Child {
 
 /// Starts Python with the app. Its output is dropped: it may contain passwords, and must not mix with JSON.
 fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
-    system::check()?;
+    system::check()?; // fails if the system lacks `/proc` or a system call that the worker needs
     let python = find_python(options.given.text("executable").map(Path::new))?;
     let python = env::current_dir().context("the current folder")?.join(python);
     if let Some(folder) = options.given.text("workdir") {

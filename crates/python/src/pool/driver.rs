@@ -52,7 +52,7 @@ impl Driver {
                 self.perform(&mut state, action);
             }
         }
-        // Some results are not confirmed by the store yet, and no task checks on them so far.
+        // Some results are not confirmed by the store yet, and no `look_up_overdue` runs to ask the store for them.
         if state.unconfirmed.needs_watcher() {
             let (driver, tracker) = (self.clone(), self.tracker.clone());
             tokio::spawn(look_up_overdue(self.state.clone(), self.main.clone(), tracker, move || {
@@ -122,7 +122,7 @@ impl Driver {
     }
 
     /// Asks for the stack of a job that has reached its hard time limit, before the job is ended. In a *shared* pool,
-    /// one child runs all jobs at once.
+    /// one child runs all jobs at once. In others, the job overruns its limit until the answer, so the wait is shorter.
     async fn locate(self: Arc<Self>, token: Token, info: Arc<RequestInfo>) {
         let (pid, id) = (info.progress.pid().unwrap_or(0), &info.headers.id);
         let timeout = if self.kind.is_shared() { stacks::TIMEOUT } else { stacks::TIMEOUT_BEFORE_KILL };
@@ -240,7 +240,7 @@ impl Driver {
                 Event::Gone { .. } => {
                     state.processes.all_exited();
                     state.scheduler.children.can_start(false, Instant::now());
-                    state.discard_waiting();
+                    state.discard_waiting(); // requests that no child has started return to their queues
                 }
             }
         }

@@ -131,7 +131,8 @@ impl Interrupts {
         let now = Instant::now();
         let limit = match interrupt {
             Interrupt::SoftLimit => info.policy.soft_time_limit,
-            // Celery starts the hard timer when the soft one fires (`celery/concurrency/asynpool.py`), so it is never earlier.
+            // Celery starts the hard timer when the soft one fires (`celery/concurrency/asynpool.py`), so it is never
+            // earlier. That holds only for pools that enforce soft limits, and not for greenlets.
             Interrupt::HardLimit if state.scheduler.has_soft_limits && !self.is_green => {
                 info.policy.time_limit.max(info.policy.soft_time_limit)
             }
@@ -147,7 +148,7 @@ impl Interrupts {
         };
         if let Some(wait) = wait {
             if running.is_none() && matches!(interrupt, Interrupt::Terminate(_)) {
-                state.take_back(id); // the job is found to be revoked when it is sent again
+                state.take_back(id); // empties the child's socket; the revoke is noticed at the next send
             }
             state.scheduler.interrupt_at(token, interrupt, now + wait);
             return None;

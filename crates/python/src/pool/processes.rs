@@ -26,7 +26,6 @@ pub(super) struct Process {
     /// The permits of interrupted jobs. Their code may still run, so each is released only when the child answers or
     /// ends.
     pub permits: HashMap<Token, Arc<dyn Send + Sync>>,
-    /// Gets the exit code.
     exit: Option<oneshot::Sender<i32>>,
     /// How many jobs were sent to it.
     sent: u64,

@@ -154,7 +154,7 @@ impl SessionAcks {
     pub(super) async fn until_sent(self: Arc<Self>) {
         let before = {
             let mut tags = self.tags();
-            tags.is_urgent = true;
+            tags.is_urgent = true; // the next flush holds nothing back
             tags.flushes
         };
         self.flush_now();
@@ -234,6 +234,7 @@ impl SessionAcks {
         if self.sent.receiver_count() > 0 {
             tokio::task::yield_now().await;
         }
+        // The number is always stored, but a notification is sent only if a task waits for it.
         self.sent.send_if_modified(|sent| {
             *sent = number;
             self.sent.receiver_count() > 0

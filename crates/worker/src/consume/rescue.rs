@@ -201,12 +201,13 @@ impl Rescue {
         self.take_answers();
         for mut request in std::mem::take(&mut self.lost).into_values() {
             tracing::warn!("Task {} has waited in memory: it is lost", request.info.label());
-            request.forget();
+            request.forget(); // its drop then counts neither as an end nor as a return
         }
     }
 }
 
 /// Separates a request from its delivery. The old handle is dropped, which requeues the message if it still exists.
+/// `show` sets the state that remote control reports.
 fn detached(mut request: Box<Request>) -> Box<Request> {
     request.ack = AckHandle::detached();
     request.show(if request.info.headers.eta.is_some() { State::Scheduled } else { State::Ready });

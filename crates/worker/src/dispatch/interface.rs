@@ -74,8 +74,8 @@ pub(crate) struct Rules {
     pub eta_task_limit: usize,
     /// `task_acks_late`.
     pub acks_late: bool,
+    /// The opposite of `worker_disable_rate_limits`.
     pub obeys_rates: bool,
-    /// Whether the worker has a limit store.
     pub has_store: bool,
 }
 
@@ -143,7 +143,6 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// The facts before anything is measured.
     pub(crate) fn new(now: Instant) -> Self {
         Facts {
             visibility_timeout: None,
@@ -176,7 +175,7 @@ pub(crate) enum Input<T> {
     CountsDeliveries(QueueId),
     /// A delivery is a task, perhaps with an ETA in the future.
     Received(T, Option<DateTime<Utc>>),
-    /// A delivery is a task that has run. The broker has forgotten acknowledgements, probably thousands.
+    /// A delivery is a task that has already run. So the broker has lost acknowledgements, probably thousands of them.
     Repeated,
     /// A task was settled, has left its slot, or has ended.
     Left(Report),

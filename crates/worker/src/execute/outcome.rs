@@ -80,6 +80,7 @@ impl Running {
         let runtime = self.started.elapsed();
         self.info.record_runtime(runtime.as_secs_f64());
         if self.may_be_repeated() {
+            // Drops the next step from `embed` if the other delivery has sent it.
             repeats::continue_once(tracer, &self.request, &mut self.embed).await;
         }
         let mut embed = std::mem::take(&mut self.embed);
@@ -119,7 +120,7 @@ impl Running {
                 _ => {}
             }
         }
-        // Boxed, so that the futures of all other tasks stay small.
+        // `end_part` counts it in its chord, and is false if the store fails. The box keeps other tasks' futures small.
         if let Some(meta) = part
             && !Box::pin(tracer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
         {
@@ -143,7 +144,6 @@ impl Running {
         self.fail(tracer, failure, Outcome::TimedOut).await;
     }
 
-    /// Handles a termination by remote control.
     pub(super) async fn terminate(&mut self, tracer: &Tracer, signal: i32) {
         self.info.count(TaskState::Revoked, &tracer.counters);
         self.span.record(|span| span.set_state(&State::Revoked));
@@ -222,7 +222,7 @@ impl Running {
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
         let mut report = Report::new(self.headers(), &reply_to);
-        report.first_run = status.first_run;
+        report.first_run = status.first_run; // lets the store replace a success from before this run
         let error = tracer.store(meta, report).await;
         self.is_unstored = !settled && error.as_ref().is_some_and(Error::is_recoverable);
         error
@@ -248,7 +248,6 @@ fn log_failure(label: &str, hostname: &str, mut failure: Failure) {
     );
 }
 
-/// The failure as clients see it.
 fn exception(failure: &Failure) -> Exception {
     Exception::new(&failure.kind, failure.module.as_deref().unwrap_or("celery.exceptions"), &failure.message)
 }

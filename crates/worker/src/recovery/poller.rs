@@ -3,11 +3,12 @@
 //! | term | meaning |
 //! |---|---|
 //! | poll | a request for the log's numbers of entries and of readers |
+//! | question | an entry that asks the judge whether a redelivered task may start |
 //! | loss | the death of another worker, which may have been the judge |
 //!
 //! | the next poll comes | after |
 //! |---|---|
-//! | at once | this worker's start, heartbeat or question |
+//! | at once | this worker's start, or its write of a heartbeat or a question to the log (`wanted`) |
 //! | within seconds | a loss, or another worker's shutdown |
 //! | every few seconds | a poll in [`Mode::Alert`] |
 //! | within minutes | a poll in [`Mode::Idle`] |
@@ -43,7 +44,6 @@ const UNKNOWN_SIZE: usize = 100;
 /// The longest jitter before a worker connects as the judge.
 const MAX_CONNECT_JITTER: Duration = Duration::from_secs(10);
 
-/// How often a worker polls.
 enum Mode {
     /// No loss is recent.
     Idle,
@@ -61,7 +61,7 @@ enum Outcome {
 pub(crate) async fn judge_when_needed(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> ! {
     let mut poller = Poller::new(consumer, log);
     let mut retries = Backoff::new(RETRY, LONGEST_RETRY.min(poller.idle_interval));
-    log.broker.reached(/* reconnects */ 0).await;
+    log.broker.reached(/* reconnects */ 0).await; // waits for the first connection
     while consumer.shutdown.current() == Shutdown::No {
         let reconnects = log.broker.reconnects();
         match poller.poll().await.inspect_err(|error| log.notice(error)) {
@@ -85,7 +85,6 @@ struct Poller<'a> {
     log: &'a Arc<RecoveryLog>,
     idle_interval: Duration,
     alert_interval: Duration,
-    /// The time of the last loss.
     last_loss: watch::Receiver<Option<Instant>>,
     is_first_poll: bool,
 }
@@ -171,7 +170,8 @@ impl<'a> Poller<'a> {
     }
 
     /// A random wait before connecting as the judge. A connection takes several round trips, in which every other
-    /// worker may find the log without a judge too. `late_share` lets only a few of them draw a short wait.
+    /// worker may find the log without a judge too. `late_share` lets only a few of them draw a short wait. Its density
+    /// grows by a factor of `size`, so a period of 3 ln(`size`) round trips makes that a factor of e in every three.
     fn connect_jitter(&self, round_trip: Duration) -> Duration {
         let consumer = self.consumer;
         let size = if consumer.settings.gossip { consumer.cluster.peers().len() + 1 } else { UNKNOWN_SIZE };

@@ -60,6 +60,7 @@ pub(crate) async fn report_during<T>(
     };
     let lag = Lag::default(); // shows the judge when this worker cannot write to the log
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
+    // Records early tasks right at their start, without waiting for a turn.
     let mut recording = pin!(record_young(consumer, log, heartbeats));
     let outcome = loop {
         tokio::select! {
@@ -70,7 +71,7 @@ pub(crate) async fn report_during<T>(
             never = &mut recording => never,
         }
     };
-    consumer.requests.starts.close();
+    consumer.requests.starts.close(); // `record_young` has ended, and collects no more
     let last = async {
         while !reporter.write().await {
             sleep(PAUSE).await;
@@ -132,6 +133,7 @@ impl Reporter<'_> {
         }
     }
 
+    /// Whether no record is open, no task runs, and heartbeats have closed all ended records in the log.
     fn is_idle(&self) -> bool {
         let is_empty = self.log.records().is_empty();
         is_empty && self.consumer.pool.executor.load() == 0 && !self.heartbeats.are_behind()
@@ -187,7 +189,8 @@ impl Reporter<'_> {
         }
     }
 
-    /// Notes a late task that went back to its queue, or opens a record for an end that other workers have to act on.
+    /// Notes a late task whose first delivery went back to its queue, or opens a record for an end that other workers
+    /// have to act on, which is any but `Orderly`.
     fn note_end(&mut self, info: Arc<RequestInfo>) {
         if info.is_first_return() && self.returns.len() < MAX_RETURNED {
             self.returns.push(call(&info));
@@ -205,7 +208,7 @@ impl Reporter<'_> {
         let log = self.log;
         if std::mem::replace(&mut self.reconnects, log.broker.reconnects()) != self.reconnects {
             // The broker may have restarted and lost entries, so everything is written again.
-            log.records().doubt();
+            log.records().doubt(); // marks all as unwritten
             self.heartbeats.forget_mark(); // the token by which the judge notices a broker's restart
             self.are_returns_due = !self.returns.is_empty();
         }
@@ -256,7 +259,7 @@ impl Reporter<'_> {
 /// Returns false if the record has to be written again.
 async fn write_record(log: &Arc<RecoveryLog>, serial: u64, state: State, info: Arc<RequestInfo>) -> bool {
     let (own_log, own_info) = (log.clone(), info.clone());
-    let describe = move || own_log.record(serial, state, &own_info, None);
+    let describe = move || own_log.record(serial, state, &own_info, /* reply_to */ None);
     let is_useless = log.is_denied() && !log.has_written();
     if !is_useless && let Some(entry) = offload::run(offload::may_be_large(&info.body), describe).await {
         match log.write(&entry).await {

@@ -51,7 +51,7 @@ class Driver(ABC):
         """The id of the server's process, as the login has reported it. A pooler reports a made-up one."""
 
     @abstractmethod
-    def is_idle(self) -> bool: ...
+    def is_idle(self) -> bool: ...  # no statement is under way
 
     @abstractmethod
     def close(self) -> None: ...

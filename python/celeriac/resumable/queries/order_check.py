@@ -19,10 +19,10 @@ ADVICE = "pass the queryset itself to each(), without a cursor or a slice"
 class OrderCheck:
     def __init__(self, name: str, warn: Callable[[str], None]) -> None:
         self.name, self.warn = name, warn
-        self.previous: Any = None
+        self.previous: Any = None  # the queryset of the last page, if its order could be examined
 
     def check(self, answer: Any, after: Any) -> None:
-        """Takes each answer of the source, before its items."""
+        """Takes each queryset that the function returns for the cursor `after`, before the loop gets its items."""
         if suspect := self.suspect(answer, after):
             self.refuse_loss(*suspect)
 
@@ -35,22 +35,22 @@ class OrderCheck:
     def suspect(self, answer: Any, after: Any) -> tuple[Any, Any] | None:
         """If the order does not fit the cursor, warns, and returns the arguments for `refuse_loss`. It runs no query.
 
-        `answer` is the queryset that the function has returned for the cursor `after`. A *bound* is a `<` or `>` in it.
+        A *bound* is a `<`, `<=`, `>` or `>=` in the filter. The arguments are the last queryset and the cursor's bound.
         """
         query, previous, self.previous = answer.query, self.previous, None
-        if not hasattr(query, "extra_order_by") or query.is_empty():
+        if not hasattr(query, "extra_order_by") or query.is_empty():  # not a query of Django, or `none()`
             return None
         # A model's default order does not count, because it is seldom that of the key.
         if not (query.order_by or query.extra_order_by):
             raise CheckpointError(f"{self.name!r}: the queryset needs order_by() for the key")
-        if query.combinator or query.extra_order_by or query.distinct_fields:
+        if query.combinator or query.extra_order_by or query.distinct_fields:  # a union, raw SQL, or DISTINCT ON
             return None
         self.previous = answer
         bounds = [lookup for lookup in lookups(query.where, ("AND", "OR")) if lookup.lookup_name in DESCENDS]
         if previous is not None:  # a bound that both queries have is a fixed filter, and not the cursor
             earlier = list(lookups(previous.query.where, ("AND", "OR")))
             bounds = [lookup for lookup in bounds if lookup not in earlier]
-        values = after if isinstance(after, (list, tuple)) else [after]
+        values = after if isinstance(after, (list, tuple)) else [after]  # a cursor may have several columns
         compared = [lookup for lookup in bounds if lookup.rhs in values]
         if not compared or leads_order(query, answer.db, bounds):
             return None
@@ -64,20 +64,21 @@ class OrderCheck:
     def refuse_loss(self, previous: Any, lookup: Any) -> None:
         """Raises if the previous query has a row that was not on its page, and that the new cursor has passed."""
         page, query = previous._result_cache, previous.query
-        # Only a full page leaves rows out. Groups have no keys, and a further query must take no locks.
+        # Only a page that fills its slice (`high_mark`) leaves rows out. Groups have no keys. No query here may lock.
         if not page or len(page) != query.high_mark or query.group_by is not None or query.select_for_update:
             return
         field, after = lookup.lhs.target.attname, lookup.rhs
-        rows = previous.prefetch_related(None)
+        rows = previous.prefetch_related(None)  # a copy, which then loses its slice
         rows.query.clear_limits()
         later = {f"{field}__{lookup.lookup_name}": after}
         # The rows that no later page can have, the last first. One more than a page suffices to find an unseen one.
         behind = list(rows.exclude(**later).reverse().values_list("pk", flat=True)[: len(page) + 1])
         # Instances tell which rows the page had. Plain values tell only how many, and with `distinct` not even that.
+        # Instances serve only if the last one has the cursor's value, or has not loaded that field (`None`).
         if isinstance(page[-1], query.model) and vars(page[-1]).get(field) in (after, None):
             seen = {row.pk for row in page}
             behind = [key for key in behind if key not in seen]
-        elif len(behind) <= len(page) or query.distinct:
+        elif len(behind) <= len(page) or query.distinct:  # the page may have had all rows behind the cursor
             return
         if not behind:
             return
@@ -85,6 +86,7 @@ class OrderCheck:
         # wrong only if it puts this row after one of its rivals, the rows at or beyond the cursor.
         from django.db.models import Q
 
+        # `first()` is `None` without any rows. `exists()` confirms that the row has not vanished meanwhile.
         rivals = rows.filter(Q(**later) | Q(**{field: after}) | Q(pk=behind[0])).values_list("pk", flat=True)
         if rivals.first() not in (behind[0], None) and rivals.filter(pk=behind[0]).exists():
             loss = f"the queryset is not ordered by its cursor {field!r}, and skips the row {behind[0]!r}"
@@ -92,7 +94,7 @@ class OrderCheck:
 
 
 def lookups(node: Any, connectors: tuple[str, ...] = ("AND",)) -> Iterator[Any]:
-    """The comparisons of a column in a filter."""
+    """The comparisons of a column in a filter, except those below a `NOT` or below other connectors than these."""
     if hasattr(node, "lookup_name") and hasattr(getattr(node, "lhs", None), "target"):
         yield node
     elif hasattr(node, "children") and not node.negated and node.connector in connectors:

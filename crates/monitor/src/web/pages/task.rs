@@ -35,7 +35,7 @@ struct TaskPage {
     frame: Frame,
     row: Row,
     task: Task,
-    /// For a failed task: what a retry sends, or why there can be none.
+    /// For a failed task without a retry so far (`is_candidate`): what a retry sends, or why there can be none.
     retry: Option<Result<String, String>>,
     /// Why the task waits in a worker, if it does.
     reason: Option<String>,
@@ -96,6 +96,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, 
     };
     let (process, stored, checkpoint) =
         tokio::join!(process(&site, &task), stored_progress(&site, &task), checkpoint(&site, &task));
+    // A task with a `due` time waits for its ETA, which needs no further reason.
     let may_wait =
         !task.state().is_final() && task.state() != TaskState::Started && Row::from(&task).due.is_none();
     let limited = if may_wait { keys_of(&site, &id).await.and_then(|keys| keys.whereabouts()) } else { None };
@@ -156,6 +157,7 @@ async fn process(site: &Site, task: &Task) -> Option<Process> {
     Some(found.unwrap_or_else(|| Process::unknown("Asking its worker…")))
 }
 
+/// The keys of the limits of a task that is in the limit store.
 async fn keys_of(site: &Site, id: &str) -> Option<Keys> {
     limits::read(site, id).await?.ok().filter(|keys| keys.task.is_some())
 }

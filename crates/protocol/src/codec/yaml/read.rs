@@ -40,7 +40,6 @@ impl<'a> Reader<'a> {
         Ok(Reader { parser, anchors, copies_left: max_size, max_size, max_depth })
     }
 
-    /// Reads the only document, if there is one.
     fn document<T, E: From<DecodeError>>(
         &mut self,
         mut read: impl FnMut(&mut Self, Event<'a>) -> Result<T, E>,

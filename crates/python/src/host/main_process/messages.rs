@@ -83,7 +83,6 @@ pub(super) fn named(kind: &str, seq: u64, name: &str, arguments: &Map) -> Writer
     build(|writer| writer.tuple(4).str(kind).uint(seq).str(name).carried_map(arguments))
 }
 
-/// A request without arguments.
 pub(super) fn plain(kind: &str, seq: u64) -> Writer {
     build(|writer| writer.tuple(2).str(kind).uint(seq))
 }
@@ -99,6 +98,7 @@ pub(super) fn task(token: u64, call: &Call<'_>) -> Writer {
     writer
 }
 
+/// Says that the worker begins to shut down.
 pub(super) fn quiet() -> Writer {
     build(|writer| writer.tuple(1).str("quiet"))
 }
@@ -111,7 +111,7 @@ pub(super) fn credentials(seq: u64, provider: &str) -> Writer {
     build(|writer| writer.tuple(3).str("credentials").uint(seq).str(provider))
 }
 
-/// A request to the serializer's process.
+/// Asks the serializer's process to `decode`, `check` or `convert` a body, or for its `arguments` (`recode.rs`).
 pub(super) fn about_body(kind: &str, body: &EncodedBody) -> Writer {
     build(|writer| {
         writer.tuple(4).str(kind).bytes(&body.data).str(&body.content_type).str(&body.content_encoding)

@@ -69,7 +69,6 @@ impl Writer {
         self.counted(code::BYTES, bytes.len()).raw(bytes)
     }
 
-    /// A tuple of the next `count` values.
     pub fn tuple(&mut self, count: usize) -> &mut Self {
         self.counted(code::TUPLE, count)
     }
@@ -78,12 +77,10 @@ impl Writer {
         texts.iter().fold(self.tuple(texts.len()), |writer, text| writer.str(text))
     }
 
-    /// A list of the next `count` values.
     pub fn list(&mut self, count: usize) -> &mut Self {
         self.counted(code::LIST, count)
     }
 
-    /// The beginning of a dict.
     pub fn dict(&mut self) -> &mut Self {
         self.code(code::DICT)
     }
@@ -121,7 +118,6 @@ impl Writer {
         self
     }
 
-    /// The marshalled values.
     pub fn finish(self) -> Result<Vec<u8>, MarshalError> {
         if self.large { Err(MarshalError::Large) } else { Ok(self.buffer) }
     }

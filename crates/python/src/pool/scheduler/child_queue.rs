@@ -23,7 +23,6 @@ pub(super) const FIRST_CHECK: Duration = Duration::from_millis(1);
 /// The longest time between two checks of a child that has jobs to start.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the scheduler knows of a child.
 pub(super) struct ChildQueue {
     /// Its slot in the pool, from 0. Slots are reused.
     pub slot: u32,
@@ -63,7 +62,6 @@ pub(super) struct ChildQueue {
     recall: Option<Recall>,
 }
 
-/// A request to give jobs back.
 struct Recall {
     /// This job and those behind it.
     first: Token,
@@ -72,7 +70,6 @@ struct Recall {
     at: Instant,
 }
 
-/// What a check has shown.
 pub(super) struct Progress {
     /// Jobs that were not known to have started.
     pub started: Vec<Token>,

@@ -6,7 +6,8 @@
 //! workers get their share, and no delivery reaches RabbitMQ's `consumer_timeout`.
 //!
 //! `session` counts the tasks of this connection by state, and `stored` those from the limit store. `free()` is the
-//! number of free slots, and `line_up` lets a task wait for one. `Broker::Credit` is a broker like RabbitMQ.
+//! number of free slots, and `line_up` lets a task wait for one. `shift` changes a task's state. `Broker::Credit` is a
+//! broker like RabbitMQ, and `Broker::Exact` one whose deliveries the worker can stop.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -50,10 +51,10 @@ fn starts_left<T: Task>(task: &T, interval: Duration, facts: &Facts) -> usize {
 
 impl<T: Task> Machine<T> {
     pub(super) fn throttle(&mut self, mut task: T, rate: &Rate) {
-        task.ticket_mut().has_turn = true;
+        task.ticket_mut().has_turn = true; // it counts in `room_for_turns` once it waits for a slot
         self.shift(&mut task, State::Throttled);
-        self.pace.note_rate(self.facts.now);
-        self.link.rotation.has_news = true;
+        self.pace.note_rate(self.facts.now); // keeps adaptive delivery at Celery's prefetch count for a while
+        self.link.rotation.has_news = true; // the backlog may grow
         let (interval, lane) = self.throttled.push(task.name().into(), rate, task, self.facts.now);
         if self.rules.has_store
             && let Some(task) = lane.pop_back()
@@ -72,7 +73,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// How many tasks may get their turn now. Without this bound, a backlog would pile up before busy slots, and then
-    /// start all at once.
+    /// start all at once. `pace.ahead()` is how many tasks can start soon, and `waiting.line` has those without a slot.
     pub(super) fn room_for_turns(&self) -> usize {
         if !self.rules.has_store {
             return usize::MAX;
@@ -144,7 +145,7 @@ impl<T: Task> Machine<T> {
                 let ticket = *task.ticket();
                 let fits = starts_left(task, interval, &self.facts) / 4 > length
                     && self.session[State::Backlogged] < self.rules.eta_task_limit;
-                // The worker would hold a countdown anyway.
+                // A countdown (`was_scheduled`) joins even if it cannot return: the worker would hold it anyway.
                 if fits && !ticket.is_worn && (self.may_return(&ticket) || ticket.was_scheduled) {
                     self.link.rotation.since.get_or_insert(self.facts.now);
                     self.shift(task, State::Backlogged);
@@ -154,6 +155,7 @@ impl<T: Task> Machine<T> {
         self.throttled = throttled;
     }
 
+    /// `since` is the time of the last rotation, or of the start of the backlog.
     fn is_rotation_due(&mut self) -> bool {
         let Rotation { since: Some(since), joined, .. } = self.link.rotation else {
             return false;
