@@ -32,7 +32,7 @@ def check(worker: Any) -> None:
 def queue_of(app: Any, name: str) -> Any:
     """The task's queue, or `None`. The router gets a copy of the queues, or the worker would consume those it adds."""
     router, task = app.amqp.Router(app.amqp.Queues(app.conf.task_queues), True), app.tasks[name]
-    # A router of the app may fail, because it gets no arguments of a call.
+    # `True` above is `create_missing`. A router of the app may fail, because it gets no arguments of a call.
     with suppress(Exception):
         options = {"queue": task.queue} if getattr(task, "queue", None) else {}
         return router.route(options, name, (), {}, task)["queue"].name

@@ -47,7 +47,6 @@ pub(crate) struct Timetable {
     version: String,
     /// The time of each entry's next step, with the entry's index. An entry is absent while its step is under way.
     waiting: BTreeSet<(Time, usize)>,
-    /// The number of versions that run, with this one.
     versions: usize,
     /// When this version must say again that it runs.
     next_alive: Time,

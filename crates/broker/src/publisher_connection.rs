@@ -21,7 +21,6 @@ pub struct PublisherConnection {
 }
 
 impl PublisherConnection {
-    /// Opens nothing yet.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
         PublisherConnection { transport, slot: Arc::default(), turn: Mutex::default() }
     }

@@ -32,7 +32,6 @@ pub struct Options {
     pub parameters: Parameters,
 }
 
-/// The limits of a task.
 #[derive(Debug)]
 pub struct Limits {
     concurrency: Option<(u32, Template)>,
@@ -52,7 +51,6 @@ struct Unique {
     scope: Scope,
 }
 
-/// The keys of a call.
 #[derive(Debug, Clone, PartialEq, Default, Serialize)]
 pub struct Keys {
     /// The lane in which it waits.

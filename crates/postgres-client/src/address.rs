@@ -102,7 +102,6 @@ impl Address {
         self.given.get(name).map(String::as_str)
     }
 
-    /// The value of a parameter that is a positive number.
     pub fn number(&self, name: &str, default: u16) -> Result<u16, String> {
         number(name, self.text(name), default)
     }

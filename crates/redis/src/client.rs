@@ -73,6 +73,7 @@ impl RedisClient {
         if let Some(name) = &endpoint.keys.options.client_name {
             client.send(cmd("CLIENT").arg("SETNAME").arg(name)).await.map_err(refused)?;
         }
+        // The user's ACL decides the prefix of celeriac's own keys, and the scripts contain that prefix.
         client.keys = Arc::new(client.permitted_keys().await.map_err(refused)?);
         client.scripts = Arc::new(Scripts::new(&client.keys));
         Ok((client, pushes))
@@ -101,7 +102,7 @@ impl RedisClient {
         })
     }
 
-    /// Another socket for blocking commands. The caller limits how long their answers may take.
+    /// Another socket for blocking commands. The caller times them, and their silence alerts no sentinel (`unwatched`).
     pub(crate) async fn open_blocking(&self) -> RedisResult<Connection> {
         let options = &self.keys.options;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
@@ -181,7 +182,6 @@ impl RedisClient {
         self.socket.clone()
     }
 
-    /// Converts an error to the one that all transports use.
     pub(crate) fn error(&self, failed: &RedisError) -> Error {
         self.converted(failed, error)
     }

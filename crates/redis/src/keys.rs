@@ -12,7 +12,6 @@ use crate::options::Options;
 /// kombu treats every higher priority as this one, and every negative one as 0.
 const MAX_PRIORITY: u8 = 9;
 
-/// Derives keys from the options of a transport.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
     pub options: Options,
@@ -44,7 +43,6 @@ impl Keys {
         self.options.priority_steps.iter().map(move |step| self.list(queue, *step))
     }
 
-    /// The list of one priority step.
     pub(crate) fn list(&self, queue: &str, step: u8) -> String {
         let Options { global_keyprefix, sep, .. } = &self.options;
         match step {

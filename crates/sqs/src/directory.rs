@@ -77,7 +77,6 @@ impl Directory {
         found.map_err(|error| error.about(&self.options.display_url, &name))
     }
 
-    /// A queue, which is created if it is missing and queues are not predefined.
     pub(crate) async fn find_or_create(&self, queue: &str) -> Result<SqsQueue, Error> {
         match self.find(queue).await {
             Err(Error::NotFound(_)) if self.options.predefined.is_empty() => {

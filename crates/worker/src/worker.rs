@@ -284,10 +284,10 @@ impl Worker {
                 }
             }
         }
-        consumer.revokes.take_over(&revoked);
-        blueprint.include(&consumer);
+        consumer.revokes.take_over(&revoked); // revokes these ids
+        blueprint.include(&consumer); // removes the steps that this worker does not have
         if consumer.second_broker.is_some() {
-            second_broker::separate(&mut blueprint);
+            second_broker::separate(&mut blueprint); // gives the steps of that broker their own connection
         }
         let running = async {
             let running = with_recovery(&consumer, run::run(&consumer, &mut blueprint));

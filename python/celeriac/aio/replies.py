@@ -34,6 +34,8 @@ class Reply(Detached):
 
 
 class Replies(Watcher):
+    """`Watcher` runs `watch` in a thread, and calls `on_wanted` for a task's first waiter. `deliver` wakes waiters."""
+
     def __init__(self, backend: Any) -> None:
         super().__init__(backend)
         name = uuid()
@@ -55,7 +57,7 @@ class Replies(Watcher):
         self.start()
         self.app._local.oid = self.queue.name  # Celery uses it as `reply_to`
         self._redirect(signature, callers_queue)
-        with unsubscribed(self.app.backend, on_task_call):
+        with unsubscribed(self.app.backend, on_task_call):  # replaces the backend's hook, for this thread
             result = signature.apply_async(**options)
         for member in members(result, with_parents=True):
             member.backend = self._reply(member.id)

@@ -31,12 +31,13 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
     caller.plain.require_transaction()  # `plain` is the synchronous view of the same connection
     # A test's broker is not its database, or it never commits. So the ids are chosen now, and a hook sends later.
     if is_test(app, caller.plain.connection):
-        with unsubscribed(app.backend):
+        with unsubscribed(app.backend):  # freezing would subscribe this thread to the results
             signature, result = frozen(signature, options)
         await caller.after_commit(partial(send, signature, **options))
-        return detach(result)
+        return detach(result)  # the result object gets a backend without subscriptions
 
     async def in_thread(function: Callable[..., None], *args: Any) -> None:
+        # `shared` keeps one pool of threads for each app. `None, ""` is no timeout, and so no text for its error.
         await shared((send_in, app), lambda: Threads(THREADS)).call(partial(function, *args), None, "")
 
     call = Call(app)
@@ -47,5 +48,5 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
     with call.collecting():  # the messages become `call.rows` instead of being published
         result = await send(signature, **options)
     if call.rows:
-        call.conclude(await caller.fetch(*call.insert()))
+        call.conclude(await caller.fetch(*call.insert()))  # raises if the insert has found no exchange or queue
     return result

@@ -20,7 +20,7 @@ from .shared import SharedScheduler
 
 
 class Service(beat.Service):
-    link: Link | None = None
+    link: Link | None = None  # the socket to the messenger; `heard` has its last message of each kind
     lease: Lease | None = None
     #: Further fields of the messenger's first message, for `worker -B`.
     embedding: dict[str, Any] = {}
@@ -62,7 +62,7 @@ class Service(beat.Service):
     def celerys_scheduler(self, link: Link) -> Any:
         """The scheduler that Celery would run, except that a signal waits for the end of a tick."""
         scheduler = self.get_scheduler()
-        scheduler.tick = link.busy()(scheduler.tick)
+        scheduler.tick = link.busy()(scheduler.tick)  # `busy` delays SIGTERM and SIGINT
         return scheduler
 
     def warn_of_standalone(self, reason: str) -> None:

@@ -25,6 +25,7 @@ def app_hook(task: Any) -> Any:
 
 def has_code_around(task: Any) -> bool:
     """Whether synchronous code of the app runs in the task's tracer."""
+    # Unless the worker is known to await the task, a synchronous decorator of the app may run its coroutine.
     return not is_coroutine_task(task) or app_hook(task) is not None
 
 
@@ -47,6 +48,7 @@ def layers_of(function: Any) -> Iterator[Any]:
     for _ in range(MAX_LAYERS):
         function = getattr(function, "__func__", function)
         inner = getattr(function, "__wrapped__", None)
+        # A synchronous proxy, as of wrapt, also passes `iscoroutinefunction`, so that counts only for the last layer.
         if function is None or is_async_def(function) or (inner is None and iscoroutinefunction(function)):
             return
         yield function

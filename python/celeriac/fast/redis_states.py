@@ -1,6 +1,7 @@
 """Stores the state of a task in one round trip, where Celery reads and then writes (`celery/backends/redis.py`).
 
 A Lua script (`redis_script.py`) does both. Whatever fails here, Celery does again in its own way.
+`path.bypasses` names skipped functions: a patch of one turns the path off, but Sentry's only sets `is_watched`.
 """
 
 from __future__ import annotations
@@ -105,6 +106,7 @@ def has_connection(pool: Any) -> bool:
 
 def store(backend: Any, path: FastPath, task_id: Any, value: bytes, state: str, part: Part = NO_PART) -> bytes | None:
     """Runs the script, and again to replace an older state. A success that stays, as in Celery, counts as stored."""
+    # `part` has the script count the result for its chord.
     # The outcome `OLDER` is one byte, followed by the stored value. The next write may replace exactly that value.
     replaces = REPLACES_NOTHING
     while (outcome := write(backend, path, task_id, value, replaces, part)) and outcome.startswith(OLDER):

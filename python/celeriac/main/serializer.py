@@ -73,13 +73,13 @@ class Serializer:
     def __init__(self, worker: Any, fd: int, parent: int) -> None:
         self.conf = worker.app.conf
         self.pool = worker.runner.name
-        self.commands = own_commands()
+        self.commands = own_commands()  # the remote control commands that are not Celery's
         self.fd = fd
         self.parent = parent
 
     def __call__(self) -> None:
         process.die_with(self.parent)
-        green.leave_greenlets(self.pool)
+        green.leave_greenlets(self.pool)  # drops the main process's greenlets, which survive a fork
         signal.signal(signal.SIGALRM, expire)
         stream = wire.Stream(self.fd)
         while message := stream.receive():

@@ -137,7 +137,7 @@ class Coroutines(Threads):
 
     def update_tasks(self) -> None:
         super().update_tasks()
-        self.sharing.forget()
+        self.sharing.forget()  # clears its cache of which tasks may use a lane
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         warn_of_time_limits(self.worker)
@@ -187,7 +187,7 @@ class Coroutines(Threads):
         # `shares_thread` have hooks.
         if getattr(task, "shares_thread", None) or (not call.shares_thread and has_code_around(task)):
             call.loan = Loan(task)
-            if call.shares_thread:  # the hooks of the lane's next task set their own values
+            if call.shares_thread:  # `detach` copies the values, because the lane's next task sets its own
                 call.loan.detach()
             lend_to_loop(call, self.loop)
         job.unfinished.append(call)

@@ -75,7 +75,7 @@ def truth(name: str, value: Any, notes: Notes) -> bool:
 
 
 def restore_limit(name: str, value: Any, notes: Notes) -> Any:
-    return LIMIT(name, value, notes) or None
+    return LIMIT(name, value, notes) or None  # `LIMIT` reads a whole number, and 0 counts as unset
 
 
 def numbered(name: str, value: Any, notes: Notes) -> Any:

@@ -91,7 +91,7 @@ class Loop(Generic[T]):
         self.run, self.name, self.source = run, name, source
         self.has_state, self.is_used = state is not NO_STATE, False
         if self.has_state:
-            scope = run.current_scope()
+            scope = run.current_scope()  # the checkpoints of the task, or of the outer loop's current item
             # The stored list has the states of the enclosing loops first, and this loop's own last.
             stored = scope and scope.data["states"].get(name)
             self.state = deepcopy(stored[-1] if stored else state)
@@ -118,7 +118,7 @@ class Loop(Generic[T]):
         self.is_used = True
         position = Position(self.run, self.name, self.source, [self] if self.has_state else [])
         iterator = generator(position)
-        position.open(weakref.ref(iterator))
+        position.open(weakref.ref(iterator))  # a dead reference shows that the task has left the loop
         return iterator
 
     def items(self, position: Position | None) -> Iterator[T]:
@@ -130,9 +130,9 @@ class Loop(Generic[T]):
             for item, key in self.source.fetch():
                 position.key = key
                 yield item
-                if position.advance():
+                if position.advance():  # counts the item as finished, and says whether a checkpoint is due
                     self.run.checkpoint()
-        if position.finish():
+        if position.finish():  # ends the loop, and says whether to store that now
             self.run.checkpoint(is_end=True)
 
     async def async_items(self, position: Position | None) -> AsyncIterator[T]:

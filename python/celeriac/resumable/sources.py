@@ -1,6 +1,7 @@
 """Where the items of a loop come from: a query, a list, pages with tokens, or a function of the cursor.
 
 The *cursor* says where a later run continues. A *begun* item has finished some of its steps, but not all.
+`run.copy` gives a value as a later run reads it, after serializing. An *answer* is what the task's function returns.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Source:
     ends: Any = None
 
     def start(self, cursor: Any, discard: Callable[[], None]) -> None:
-        self.last, self.discard = cursor, discard
+        self.last, self.discard = cursor, discard  # `discard` drops the stored cursor, so a retry starts anew
 
     def refusal(self, order: str | None) -> str:
         """Why it cannot continue a loop that has begun in this other order."""
@@ -101,7 +102,7 @@ class Query(Source):
         self.begun = []
         if items:
             self.last = self.cursor(keys[-1])
-        return self.pager.without_new(items, keys)
+        return self.pager.without_new(items, keys)  # drops the rows beyond `ends`
 
     def cursor(self, key: Any) -> Any:
         return self.pager.cursor(key)
@@ -195,7 +196,7 @@ class Function(Source):
                     self.function(key)
             answer = self.ask()
         if hasattr(answer, "query"):
-            self.query_order.check(answer, self.after)
+            self.query_order.check(answer, self.after)  # notices a queryset whose order may skip rows
         return (self.pair(item, answer) for item in answer)
 
     async def async_fetch(self) -> AsyncIterator[Pair]:
@@ -215,6 +216,7 @@ class Function(Source):
                 yield self.pair(item, answer)
 
     def ask(self) -> Any:
+        # `after` is the argument of this call. `key_order` finds keys that return from an earlier, unordered answer.
         self.has_more, self.after = False, self.run.copy(self.name, self.last)
         self.key_order.on_answer()
         return self.function(self.run.copy(self.name, self.last))

@@ -31,7 +31,7 @@ from .workers import CeleryWorker, worker_of
 
 #: What runs an eager call. A test helper replaces it.
 EAGER: ContextVar[Callable[[Any, Callable[[], Any]], Any]] = ContextVar("eager")
-#: In a test suite, what interrupts every call (`pytest_option.py`).
+#: In a test suite, what interrupts every call (`pytest_option.py`). The last one wraps each task and each run.
 INTERRUPTERS: list[Any] = []
 
 
@@ -86,7 +86,7 @@ class Resumable:
     def on_success(self, *args: Any, **kwargs: Any) -> Any:
         """The result is stored by now, so a kill up to here repeats no step."""
         if run := self.request.get("celeriac_run"):
-            run.saver.remove()
+            run.saver.remove()  # deletes the checkpoints
         return super().on_success(*args, **kwargs)  # type: ignore[misc]
 
     def on_failure(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -181,7 +181,7 @@ def check_tasks(app: Any) -> None:
             continue
         if reason := why_not_resumable(task):
             sys.exit(f"Error: {reason}")
-        if reason := weakness(task.backend):
+        if reason := weakness(task.backend):  # unlike an `obstacle`, it still lets the task get to its end
             warn_once(f"the resumable task {task.name} needs another result store: {reason}")
         install_hooks()  # before the first `task_prerun` opens a session
 

@@ -61,7 +61,7 @@ class ConsumerSteps:
         """Stops the steps after an error of their own connection, and starts them again later."""
         if not self.should_run:
             if self.connection:
-                self.connection.detach()
+                self.connection.detach()  # takes it out of the event loop
             return
         text = "consumer: The bootsteps have no connection to the broker: %r. Trying again in %.2f seconds..."
         # If the connection was open, a step may have raised the error, so the log shows its traceback.
@@ -83,7 +83,7 @@ class ConsumerSteps:
         self.set_should_run(should_run)
         connection, self.connection = self.connection, None
         if connection:
-            connection.abandon()
+            connection.abandon()  # releases it without waiting for the broker
             self.blueprint.restart(self.consumer)  # despite its name, this only stops the steps
 
     def stop(self) -> None:

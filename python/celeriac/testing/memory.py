@@ -51,7 +51,7 @@ def folder() -> Path:
     command = [find_program(), "-b", f"sqlite:///{path}/broker.db", "list", "bindings"]
     # A test may have mocked `subprocess`.
     quiet = [(os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)]
-    if os.waitpid(os.posix_spawnp(command[0], command, {}, file_actions=quiet), 0)[1]:
+    if os.waitpid(os.posix_spawnp(command[0], command, {}, file_actions=quiet), 0)[1]:  # its exit status
         raise RuntimeError(f"{command[0]} has not created the broker's file")
     return path
 

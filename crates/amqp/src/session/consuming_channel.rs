@@ -126,7 +126,7 @@ impl ConsumingChannel {
         }
     }
 
-    /// Starts a consumer of the queue `name` with this limit, and the task that forwards its deliveries.
+    /// Starts a consumer of the queue `name`, and the task that forwards its deliveries in the order of the `sorter`.
     async fn start(&self, limits: &mut Limits, name: Arc<str>, limit: u16) -> Result<(), Error> {
         let queue = &*name;
         let Some((subscription, sorter)) = self.queues.lock().get(queue).map(Consumers::starting) else {
@@ -288,7 +288,7 @@ impl ConsumingChannel {
             // `Keep` would acknowledge without freeing the place. AMQP cannot do that, so callers never use it.
             Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, /* multiple */ false),
             Settlement::AckThrough(tag) => method::ack(tag, /* multiple */ true),
-            // `basic.reject` counts towards a quorum queue's delivery limit. Since RabbitMQ 4.3, `basic.nack` does not.
+            // A requeue by `reject` counts for a quorum queue's delivery limit. Since RabbitMQ 4.3, `nack` does not.
             Settlement::Requeue(tag) if lock(&self.failed).remove(&tag) => method::reject(tag, true),
             Settlement::Requeue(tag) => method::requeue(tag, /* multiple */ false),
             Settlement::Reject(tag) => method::reject(tag, /* requeue */ false),

@@ -19,7 +19,6 @@ use crate::python::{Stop, failover};
 
 /// The versions of Celery that are tested: from the first one, and below the second.
 const TESTED: [[u32; 3]; 2] = [[5, 3, 6], [5, 8, 0]];
-/// The most log lines that are kept.
 const MAX_WARNINGS: usize = 100;
 /// The most tasks that a finding names.
 const MAX_NAMES: usize = 5;

@@ -9,7 +9,6 @@ use celeriac::cli::options::{self, GROUPS, Opt, ReadBy, Takes};
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::settings::text::number;
 
-/// The options and arguments that a command line gives.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Given {
     /// Options for the main process, by Celery's parameter names.

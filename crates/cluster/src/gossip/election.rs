@@ -53,7 +53,7 @@ const MAX_OWN: usize = 100;
 /// The most hostnames of candidates and acks in all elections together: two elections of 5,000 candidates.
 const MAX_NAMES: usize = 20_000;
 
-/// All elections that are open or were decided lately.
+/// All elections that are open or were decided lately. A round `is_ours` while this worker is a candidate and waits.
 #[derive(Debug)]
 pub(super) struct Elections {
     us: Us,
@@ -103,7 +103,6 @@ impl Elections {
         self.trim(actions);
     }
 
-    /// Handles a `worker-elect`.
     pub(super) fn on_elect(
         &mut self,
         id: &str,
@@ -121,7 +120,6 @@ impl Elections {
         self.trim(actions);
     }
 
-    /// Handles a `worker-elect-ack`.
     pub(super) fn on_ack(
         &mut self,
         id: &str,
@@ -137,7 +135,7 @@ impl Elections {
         self.trim(actions);
     }
 
-    /// A worker is gone, or was restarted.
+    /// A worker is gone, or was restarted. It remains a candidate only where it has sent an ack.
     pub(super) fn on_gone(&mut self, hostname: &str) {
         self.rounds.values_mut().for_each(|round| round.remove_silent(hostname));
     }
@@ -192,7 +190,7 @@ impl Us {
         if !round.decide(&self.hostname, members, now) {
             return;
         }
-        let run = round.take_proposal(&self.name);
+        let run = round.take_proposal(&self.name); // the topic and the action, if this worker has won
         if let Some(leader) = round.leader.clone().filter(|_| round.stands) {
             actions.push(Action::Elected { id: id.to_owned(), leader, run });
         }

@@ -16,7 +16,6 @@ use crate::deployment::Deployment;
 /// How many unique keys are searched for one that is given without the hash at its end.
 const SEARCHED_LOCKS: u32 = 1_000;
 
-/// The connections and settings of an app.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) parts: Arc<ClientParts>,
@@ -61,7 +60,6 @@ impl Client {
         Client { limits, ..self }
     }
 
-    /// Says whether the app is unknown, so that it might not use the limit store.
     #[must_use]
     pub fn perhaps_without_limits(self, may_lack_limits: bool) -> Self {
         Client { may_lack_limits, ..self }

@@ -3,7 +3,7 @@
 //! [`celeriac::events::Receiver`] would not do: it acknowledges first, and shifts times by the sender's time zone.
 //!
 //! The monitor has *caught up* when it has handled all events so far. Only then does it declare silent workers lost. A *gap* is a
-//! time in which it was not caught up, so that events may be missing.
+//! time in which it was not caught up, so that events may be missing. `monitor.live()` locks the state in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -228,10 +228,10 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
         // Even after 3 s, less than `TOLERANCE`, heartbeats may be missing, and messages may have left uncounted.
         if now - std::mem::replace(&mut live.caught_up, now) > tolerance.min(3.0) {
             live.listening_since = Some(now);
-            live.cluster.after_gap(now);
-            live.queues.0.values_mut().for_each(Queue::lose_count);
+            live.cluster.after_gap(now); // gives all workers time for their next heartbeat
+            live.queues.0.values_mut().for_each(Queue::lose_count); // resets the oldest message's age
         }
-        live.cluster.sweep(now, keep);
+        live.cluster.sweep(now, keep); // declares workers lost, and forgets them after `keep` seconds
         live.metrics.sweep(&live.cluster, now, keep);
         !(live.cluster.news.changes.is_empty() && live.cluster.news.gone.is_empty())
     };
@@ -240,7 +240,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     }
     let noted = monitor.history.write(move |writer| {
         writer.store_timings(now)?;
-        let had_gap = timeline::complete(&writer.db, now, tolerance)?;
+        let had_gap = timeline::complete(&writer.db, now, tolerance)?; // records the gap, if any
         // Tasks that seem to wait may have run during the gap, so their results are looked up soon.
         if had_gap { writer.check_waiting(now + TOLERANCE) } else { Ok(()) }
     });

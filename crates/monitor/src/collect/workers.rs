@@ -1,4 +1,4 @@
-//! Asks workers for what their heartbeats lack: once when they join, and a few at a time while somebody watches.
+//! Asks workers for what their heartbeats lack: once when they join, and a few at a time while pages are viewed.
 //!
 //! | loop | asks |
 //! |---|---|
@@ -39,16 +39,17 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         }
         // A large cluster is pinged only once for workers without heartbeats. Its old answers are renewed only for the
         // workers that a page shows.
-        let (is_watched, is_small) = (monitor.is_watched(), !monitor.live().cluster.is_large());
-        let is_read = is_watched || monitor.is_scraped();
+        // `is_viewed`: a page was requested lately. `has_audience`: a page or the metrics (a *scrape*) were.
+        let (is_viewed, is_small) = (monitor.is_watched(), !monitor.live().cluster.is_large());
+        let has_audience = is_viewed || monitor.is_scraped();
         let leader_age = if is_small { SHOWN_AGE / 2.0 } else { LEADER_AGE };
         let round = async {
-            refresh(&monitor, is_watched && is_small).await?;
-            if is_watched && now() - asked_for_leader > leader_age {
+            refresh(&monitor, /* asks_all */ is_viewed && is_small).await?;
+            if is_viewed && now() - asked_for_leader > leader_age {
                 asked_for_leader = now();
                 ask_for_leader(&monitor).await?;
             }
-            if last_ping.is_none_or(|last| is_read && is_small && now() - last > AGE) {
+            if last_ping.is_none_or(|last| has_audience && is_small && now() - last > AGE) {
                 last_ping = Some(now());
                 monitor.inspect(&[], "ping").await?; // no names means all workers
             }
@@ -90,13 +91,12 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
         (age > RETRY && needs_answer) || (age > SHOWN_AGE && is_shown) || (age > AGE && asks_all)
     });
     if !due.names.is_empty() {
-        // Waits until the rate limit of a large cluster allows two questions.
-        monitor.turn(2, due.destination().len()).await;
+        // `turn` waits until the rate limit of a large cluster allows the two questions of `describe`.
+        monitor.turn(/* questions */ 2, due.destination().len()).await;
     }
     describe(monitor, due).await
 }
 
-/// The workers to ask in one round.
 #[derive(Default)]
 struct Due {
     names: Vec<String>,
@@ -105,6 +105,7 @@ struct Due {
 }
 
 impl Due {
+    /// The names for a question. An empty list addresses all workers.
     fn destination(&self) -> &[String] {
         if self.names.len() > AT_ONCE { &[] } else { &self.names }
     }
@@ -133,13 +134,13 @@ async fn describe(monitor: &Monitor, due: Due) -> Result<(), Error> {
     tokio::try_join!(monitor.inspect(names, "active_queues"), monitor.inspect(names, "stats"))?;
     let mut new = due.new;
     if monitor.options.enable_events && !monitor.options.read_only {
-        let scope = Scope::of(monitor);
+        let scope = Scope::of(monitor); // tells the workers of this app from others on the broker
         new.retain(|name| scope.owns_worker(name));
         if !new.is_empty() {
             monitor.client.control().destination(&new).broadcast("enable_events", Map::new()).await?;
         }
     }
-    follow_pauses(monitor).await
+    follow_pauses(monitor).await // stops the workers that still consume a paused queue
 }
 
 pub(super) async fn follow_opened(monitor: Arc<Monitor>) {
@@ -168,11 +169,12 @@ async fn ask_for_leader(monitor: &Monitor) -> Result<(), Error> {
     let asked = {
         let live = monitor.live();
         let linear = live.cluster.online().filter(|(_, worker)| worker.is_linear());
+        // A worker counts as lost at `expires`, so the one with the latest time is the most likely to be alive.
         linear.max_by_key(|(_, worker)| worker.expires as i64).map(|(name, _)| name.clone())
     };
     let Some(asked) = asked else { return Ok(()) };
     // This counts as two questions, because the client first finds celeriac's workers by `stats`.
-    monitor.turn(2, 1).await;
+    monitor.turn(/* questions */ 2, /* destinations */ 1).await;
     let replies = monitor.ask(&[asked], "cluster", Map::new()).await?;
     if let Some(answer) = replies.first().and_then(|reply| reply.value.as_map()) {
         let name = |name: &Value| name.as_str().map(str::to_owned);

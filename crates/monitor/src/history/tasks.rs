@@ -38,7 +38,6 @@ fn task(row: &Row<'_>) -> Result<Task> {
     })
 }
 
-/// The tasks that meet a condition in SQL.
 pub(super) fn select(db: &Connection, condition: &str, values: &[&dyn ToSql]) -> Result<Vec<Task>> {
     db.prepare_cached(&format!("{SELECT} WHERE {condition}"))?.query_map(values, task)?.collect()
 }

@@ -62,7 +62,6 @@ struct Settled {
     end: End,
 }
 
-/// A poll, and whom it is for.
 pub(super) struct Round {
     pub poll: Poll,
     /// The ids of the session and of the source, for each queue of the poll.
@@ -122,6 +121,7 @@ impl State {
                         if returns { fresh.map_or(End::Requeued, End::Fresh) } else { End::Acknowledged };
                     self.unconfirmed.push(Settled { delivery: Some((session, tag)), id, end });
                 }
+                // `Here` is a transient message, which only this process has.
                 Place::Here { envelope, body } if returns => {
                     again.push(Outgoing::again(&queue, envelope, body))
                 }
@@ -220,7 +220,7 @@ impl State {
             taker.pace.polled(asked, found, wait, self.listens);
             let (no_ack, has_tasks) = (taker.no_ack, messages.iter().any(|message| message.id.is_some()));
             if has_tasks && let Some(session) = self.sessions.get_mut(&session) {
-                session.sources.note_tasks(source, now);
+                session.sources.note_tasks(source, now); // lets the other queues go first next time
             }
             messages.into_iter().for_each(|message| self.deliver(session, queue, no_ack, message));
         }

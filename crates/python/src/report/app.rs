@@ -123,7 +123,6 @@ impl Report {
         registry
     }
 
-    /// Whether [`CeleryPool`](crate::celery_pool::CeleryPool) has to run the tasks.
     pub fn uses_celery_pool(&self) -> bool {
         self.main.uses_celery_pool
     }
@@ -154,7 +153,6 @@ impl Report {
         self.main.no_color || self.flag("worker_log_color") == Some(false)
     }
 
-    /// Whether the app's Celery is 5.7 or newer.
     pub fn is_celery_5_7(&self) -> bool {
         self.is_5_7("celery")
     }

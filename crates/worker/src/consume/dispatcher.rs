@@ -1,5 +1,5 @@
 //! Translates between the worker and the dispatch machine: the settings become its [`Rules`], the worker's state its [`Facts`],
-//! and each delivery a [`Task`] with a [`Ticket`].
+//! and each delivery a [`Task`] with a [`Ticket`]. `dispatch/interface.rs` explains each rule and fact.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +63,7 @@ pub(crate) fn celery_count(consumer: &Consumer) -> u16 {
 /// or may not (`Rough`).
 pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &dyn Session) -> Rules {
     let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
+    // `credit` is the control over RabbitMQ's consumers. With `kept_places`, an acknowledged task keeps its place.
     let broker = if session.credit().is_some() {
         Broker::Credit
     } else if session.counts_by_queue() {
@@ -165,7 +166,7 @@ impl Dispatcher {
             let mut ticket = self.machine.deliver(Some((NO_QUEUE, /* is_current */ false)));
             ticket.acks_late = request.info.policy.acks_late;
             request.ack.track(ticket, &self.reports);
-            self.machine.handle(Input::Received(request, None));
+            self.machine.handle(Input::Received(request, /* eta */ None));
         }
     }
 
@@ -178,7 +179,7 @@ impl Dispatcher {
         from: Option<(QueueId, bool)>,
     ) -> Option<Arc<RequestInfo>> {
         ack.track(self.machine.deliver(from), &self.reports);
-        let copy = self.worn.copy_of(&delivery);
+        let copy = self.worn.copy_of(&delivery); // `None` unless it has returned often
         let (mut request, eta) = match self.receiver.receive(delivery, ack).await? {
             Received::Task(request, eta) => (request, eta),
             Received::Repeated => {
@@ -209,12 +210,12 @@ fn describe(ticket: &mut Ticket, info: &RequestInfo, consumer: &Consumer, is_sch
     ticket.acks_late = info.policy.acks_late;
     ticket.is_redelivered = info.origin.redelivered;
     ticket.is_large = info.size() > MAX_LIGHT_BODY;
-    ticket.rank = rank(consumer, info);
+    ticket.rank = rank(consumer, info); // its priority in its queue, lowest first
     ticket.is_worn = ticket.is_redelivered && delivery_count(&info.headers.other) > Some(1);
     ticket.can_expire = info.can_expire();
     // The mark is a header that an earlier worker has added when it left the task to others.
     ticket.was_passed_on = !is_scheduled && info.mark().is_some();
-    // A suspect may have started on another worker, so the judge is asked before it runs.
+    // A suspect may have started elsewhere, so the judge is asked before it runs. A *fatal* delivery ended in a crash.
     ticket.is_suspect = consumer.recovery.as_ref().is_some_and(|log| log.examines(info))
         && ticket.acks_late
         && (ticket.is_redelivered || info.fatal_deliveries() > 0);

@@ -96,7 +96,7 @@ impl Receiver {
             Ok(_) => self.check(&mut delivery.message).await,
         };
         let (origin, read) = if has_large_old_body(&delivery.message) {
-            let settings = self.consumer.settings.clone(); // for another thread, which `true` asks for
+            let settings = self.consumer.settings.clone(); // `true` has the reading run in another thread
             Box::pin(offload::run(true, move || request::read(delivery, &settings.accept))).await
         } else {
             request::read(delivery, &self.consumer.settings.accept)
@@ -122,6 +122,7 @@ impl Receiver {
             }
             return None;
         }
+        // Headers say whether an earlier worker has already logged the task and sent `task-received`.
         let announced = Announced::take_from(&mut message.headers);
         let is_amqp = self.consumer.broker.transport.quirks().speaks_amqp;
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
@@ -184,7 +185,7 @@ impl Receiver {
             info.decompressed = (info.headers.eta.is_none() || !is_quick).then(|| Box::new(bytes));
         }
         let info = Arc::new(info);
-        self.announcer.recognize(&info, announced);
+        self.announcer.recognize(&info, announced); // so that neither happens twice
         let request = Request::new(info.clone(), ack, requests.list(&info));
         self.screen(request, is_from_broker, is_flagged).await
     }
@@ -235,7 +236,7 @@ impl Receiver {
         let limiter = self.consumer.limiter.as_ref().filter(|_| is_limited);
         // The retry of a unique task keeps its lock until its ETA, or gives it up if it is revoked.
         if let Some(limiter) = limiter.filter(|_| revocation.is_some() || eta.is_some()) {
-            limiter.note_retry(&info, revocation.is_none(), now);
+            limiter.note_retry(&info, /* will_run */ revocation.is_none(), now);
         }
         if let Some(revocation) = revocation {
             self.discard(request, revocation);

@@ -93,7 +93,6 @@ impl Producer {
         self
     }
 
-    /// Whether it belongs to a program's test.
     pub fn is_for_tests(&self) -> bool {
         self.testing.is_some()
     }
@@ -148,7 +147,6 @@ impl Producer {
         &self.settings
     }
 
-    /// The logical clock of the program.
     pub fn clock(&self) -> &Arc<LamportClock> {
         &self.clock
     }
@@ -183,7 +181,7 @@ impl Producer {
     /// Publishes a received task message again, to where it came from.
     pub(crate) async fn forward(&self, origin: &Origin, mut task: TaskMessage) -> Result<(), SendError> {
         let queue = self.settings.queues.queue(Some(&origin.queue)).queue;
-        let delayed = self.delays.of(&queue, &mut task);
+        let delayed = self.delays.of(&queue, &mut task); // the route by which RabbitMQ holds it until its ETA
         let address = Address::exchange(&origin.exchange, &origin.routing_key);
         self.deliver(Route { address, queue: None, delayed }, task).await
     }
@@ -197,7 +195,7 @@ impl Producer {
     /// Sends a copy of a message that this worker still holds unsettled. There is no retry, because each attempt may
     /// leave a copy.
     pub(crate) async fn copy_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
-        self.deliver_within(0, Route::to_existing(queue), task).await
+        self.deliver_within(/* max_retries */ 0, Route::to_existing(queue), task).await
     }
 }
 

@@ -21,7 +21,7 @@ from .slots import Slots
 
 class QueryThreads(Executor):
     def __init__(self, bound: int) -> None:
-        self.slots = Slots(bound)
+        self.slots = Slots(bound)  # bounds how many tasks of this loop have Django connections at once
         #: The thread for `celeriac.lifespan`, for background tasks, and for tasks that get no thread of their own.
         self.main = ThreadPoolExecutor(1)
         #: The tasks that have made a query and have not ended, and their threads.
@@ -33,14 +33,14 @@ class QueryThreads(Executor):
         if call is None or call.task is None or call.task.done():
             return self.submit_without_task(function)
         if call.loan is not None:
-            call.loan.update()
+            call.loan.update()  # takes in the values that the calling thread has set since
             function = function if call.tracer_thread else partial(call.loan.run, function)
         if not (call.session or call.tracer_thread):
             return self.submit_without_task(function)
         if (session := call.session) is None:
             future: Future[Any] = call.tracer_thread.submit(function)
             return future
-        session.slots = self.slots if call.shares_loop else None
+        session.slots = self.slots if call.shares_loop else None  # only tasks that share a loop are bounded
         if call.tracer_thread is None and session not in self.users:
             self.users[session] = self.thread_for_task()
             call.task.add_done_callback(lambda _: self.on_end(session))

@@ -40,7 +40,7 @@ class Psycopg2(Driver):
     def finish(self, wait: Wait) -> None:
         with failures():
             while (state := self.connection.poll()) != extensions.POLL_OK:
-                wait(state == extensions.POLL_WRITE)
+                wait(state == extensions.POLL_WRITE)  # until the socket is writable if true, or else readable
         while self.connection.notices:
             log_notice(self.connection.notices.pop(0))
 

@@ -58,12 +58,14 @@ class QuerysetPager(Pager):
         ordered = [term.expression for term in order]
         if any(part.contains_over_clause for part in [*ordered, *query.annotations.values(), query.where]):
             self.refuse("a window function would see only one page; put it in a subquery")
+        # `standard_ordering` is false after `reverse()`, and the added terms then descend too.
         unique = [Term(part, not query.standard_ordering) for part in self.unique_parts(query, ordered)]
         if not unique:
             self.refuse("nothing tells the rows apart; select the primary key")
         self.set_order(order, unique, connection.features.nulls_order_largest)
+        # `read` orders each page by `terms`, so the query loses its own order.
         query.order_by, query.default_ordering, query.standard_ordering = (), False, True
-        self.shape = queryset._iterable_class
+        self.shape = queryset._iterable_class  # what a row is: an instance, a dict, a tuple or one value
         self.attributes = [self.attribute(term.expression) for term in self.terms]
         self.aliases = {at: f"celeriac_key_{at}" for at, attribute in enumerate(self.attributes) if not attribute}
         names = queryset._fields or [*query.extra_select, *query.values_select, *query.annotation_select]
@@ -71,7 +73,7 @@ class QuerysetPager(Pager):
         for place, alias in self.aliases.items():
             query.add_annotation(exact(self.terms[place].expression, connection.vendor), alias)
         if self.shape in (iterables.FlatValuesListIterable, iterables.NamedValuesListIterable):
-            self.queryset._iterable_class = iterables.ValuesListIterable
+            self.queryset._iterable_class = iterables.ValuesListIterable  # `split_tuples` restores the shape
 
     async def call(self, function: Callable[[], Page]) -> Page:
         page: Page = await sync_to_async(function)()
@@ -135,6 +137,7 @@ class QuerysetPager(Pager):
         rows = list(page[:limit])
         if rows and isinstance(rows[0], tuple):
             return self.split_tuples(rows)
+        # `holders` are the dicts that have the key columns. With one term, a key is the bare value.
         holders = list(map(vars, rows)) if self.aliases and rows and not isinstance(rows[0], dict) else rows
         values = [
             list(map(attrgetter(attribute), rows)) if attribute else take(holders, self.aliases[place])

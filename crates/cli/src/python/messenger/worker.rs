@@ -53,6 +53,7 @@ pub async fn run(
     health.announce(&setup.settings.hostname)?;
     announce(given, &report)?;
     let transport = failover::transport(&report.read, &credentials(&main)).map_err(anyhow::Error::from)?;
+    // Refuses an app whose priorities might run in another order on this broker than the app means.
     super::priorities::check(&report, &setup.settings, &*transport)?;
     let purged = if report.purges() { setup.settings.consumed() } else { Vec::new() };
     let purge = Purge::now_or_later(transport.clone(), purged).await.map_err(parts::Error::from)?;
@@ -83,9 +84,10 @@ pub async fn run(
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;
     drop(setup.settings);
+    // `app_signals` sends Celery's signals to the app's receivers, whereas `signals` handles those of the system.
     let app_signals = AppSignals::follow(&report.signals, main.clone(), &facts.hostname, &facts.accept);
     let worker = control::add_commands(worker, &report, &main).observer(app_signals.clone());
-    health.include(main.clone());
+    health.include(main.clone()); // adds the pool's processes to the health checks
     let (worker, steps) =
         Bootsteps::attach(health.attach(worker), &report, &main, given.flag("ignore_unsupported"));
     let handle = worker.shutdown_handle();

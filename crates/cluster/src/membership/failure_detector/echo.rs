@@ -150,7 +150,6 @@ impl EchoMonitor {
         self.lag
     }
 
-    /// Whether the lag was measured lately.
     pub(super) fn knows_lag(&self, now: f64) -> bool {
         self.sent.is_some_and(|sent| now - sent <= LAG_VALIDITY)
     }

@@ -9,6 +9,8 @@
 //! | hold | a permit, with what has become of its entry |
 //! | to place a lane | to work out again which entry is next in it, and its *turn* among the lanes that may start |
 //! | `place(lane, keeps_turn)` | with `false`, after a start, the lane goes behind all others |
+//! | verdict | here, the answer to an offer: it is stored, or another task has its unique key |
+//! | client, sender | a worker that uses the store, and the one that has sent this request |
 //! | to charge, to refund | to count a start against a rate limit, and to take that back |
 
 use std::collections::HashSet;
@@ -33,8 +35,8 @@ pub(super) fn run(
     let db = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let clock = Clock::read(&db, wall())?;
     let lanes = Lanes { db: &db, now: clock.now, serial: clock.serial.into() };
-    sources::make_own(&db, &mut request)?;
-    sources::note_service(&db, &clock, &request)?;
+    sources::make_own(&db, &mut request)?; // tags its sources and keys, since brokers may share the store
+    sources::note_service(&db, &clock, &request)?; // records which sources still have a worker
     let locks = Locks { db: &db, clock: &clock, client: &sender.id };
     let mut step = Step { db: &db, lanes, locks, now: clock.now, sender, reply: Reply::default() };
     step.renew(&clock)?;
@@ -113,16 +115,17 @@ impl Step<'_> {
             }
         }
         request.holds.iter().try_for_each(|hold| self.report(hold))?;
+        // A retry keeps its unique key while its worker has it. `term` rises when the worker gives its retries up.
         self.locks.note_retries(&request.retries, request.term.cast_signed())?;
         request.wants.iter().try_for_each(|want| self.declare(want))?;
-        self.lanes.review()?;
+        self.lanes.review()?; // places the lanes whose time for that has come
         for offer in &request.offers {
             let verdict = self.store(offer, &request.brokers)?;
             self.reply.verdicts.push(verdict);
         }
         let mut placed = HashSet::new();
         for lane in request.offers.iter().map(|offer| &offer.keys.lane).filter(|lane| placed.insert(*lane)) {
-            self.lanes.place(lane, true)?;
+            self.lanes.place(lane, /* keeps_turn */ true)?;
         }
         while self.reply.taken.len() < request.room && self.take_next(&mut request.wants)? {}
         // These entries are taken whatever their limits are.
@@ -343,7 +346,7 @@ impl Step<'_> {
         )?;
         self.remember(id)?;
         self.remember(&offer.delivery)?;
-        sources::claim(self.db, &source, brokers)?;
+        sources::claim(self.db, &source, brokers)?; // assigns a new source to the sender's broker
         self.lanes.count(&source, &keys.lane, /* waiting */ 1, /* running */ 0)?;
         Ok(Verdict::Stored)
     }
@@ -366,7 +369,7 @@ impl Step<'_> {
         };
         let Entry { id, source, lane, rate, unique, since, .. } = &entry;
         if lane.starts_with("unique:") || *source != String::from(want.source.clone()) {
-            // The lane's turn is out of date.
+            // The turn is out of date: no entry starts from a unique key's lane, or another source is first now.
             self.lanes.place(lane, true)?;
         } else if let Some(unique) = unique
             && runner_of(self.db, unique)?.is_some()
@@ -381,12 +384,12 @@ impl Step<'_> {
             // A late start counts from when it was due, at most `catch_up` ago, so that the next ones can catch up.
             self.lanes.charge(id, source, rate, due.max(self.now - CONSTANTS.catch_up).max(*since))?;
             self.take(&entry)?;
-            self.lanes.look_again(source, rate, self.now)?;
+            self.lanes.look_again(source, rate, self.now)?; // has this rate key checked again at once
         }
         Ok(true)
     }
 
-    /// Deletes what has no effect any more.
+    /// Deletes what has no effect any more. `schema.rs` describes the tables, and `kept` is when a row expires.
     fn forget(&self) -> Result<()> {
         let (db, (seconds, count)) = (self.db, CONSTANTS.memory);
         db.change("DELETE FROM celeriac_limit_ready WHERE source IN (SELECT name FROM celeriac_limit_source WHERE waiting = 0)", [])?;

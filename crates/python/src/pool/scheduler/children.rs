@@ -77,7 +77,6 @@ impl Children {
         }
     }
 
-    /// A child has started and can take jobs.
     pub(crate) fn started(&mut self, id: ChildId, now: Instant) {
         let Some(child) = self.by_id.get_mut(&id) else { return };
         child.is_up = true;
@@ -85,12 +84,11 @@ impl Children {
         self.startup.succeeded(now.saturating_duration_since(child.last_active));
     }
 
-    /// Whether a child can take jobs.
     pub(crate) fn is_up(&self, id: ChildId) -> bool {
         self.by_id.get(&id).is_some_and(|child| child.is_up)
     }
 
-    /// Gives a child no more jobs.
+    /// Marks a child as dismissed, so that it gets no more jobs.
     pub(crate) fn retire(&mut self, id: ChildId) {
         if let Some(child) = self.by_id.get_mut(&id) {
             child.dismiss();
@@ -104,7 +102,6 @@ impl Children {
         }
     }
 
-    /// Whether a child gets no more jobs, or is unknown.
     pub(crate) fn is_retiring(&self, id: ChildId) -> bool {
         self.by_id.get(&id).is_none_or(|child| child.is_retiring)
     }
@@ -179,7 +176,7 @@ impl Children {
         }
     }
 
-    /// Starts or retires children until there are as many as there should be.
+    /// Starts or retires children. A child's `slot` is its index in the pool, which a later child reuses.
     pub(super) fn balance(&mut self, now: Instant, actions: &mut Vec<Action>) {
         actions.extend(self.alarm.take());
         let staying = self.by_id.values().filter(|child| !child.is_retiring).count();

@@ -190,7 +190,7 @@ impl Chords {
             return counter.set(counter.count - 1).await;
         }
         // Python's workers count a redelivered part twice, so the counter may be too low. If some members have no final
-        // result yet, the counter is set to their number.
+        // result yet, the counter is set to their number. Counting the rows needs no columns (`&[]`).
         let members = counter.members().await?;
         let saved = counter::read_members(group, &members)?;
         let mut ids = Saved::ids(&saved);
@@ -218,7 +218,7 @@ impl Chords {
     }
 
     fn read_header(&self, group: &str, complete: Complete) -> Result<ChordHeader, Error> {
-        let settings = self.results.settings.for_parts();
+        let settings = self.results.settings.for_parts(); // keeps values that Rust lacks as JSON text
         let (saved, rows) = match complete {
             Complete::Parts(parts) => {
                 let parts = parts.into_iter().map(|part| settings.decode(group, part));

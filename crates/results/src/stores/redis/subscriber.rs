@@ -49,7 +49,6 @@ struct Idle {
     aborted: Notify,
 }
 
-/// Everything that the task needs.
 pub(super) struct Listen {
     pub(super) target: Target,
     pub(super) keys: Arc<Keys>,

@@ -63,7 +63,7 @@ impl DeliveryLoop {
                 Action::Start { task, is_ahead } => {
                     self.dispatcher.receiver.announcer.announce(&task.info, is_ahead).await;
                     self.consumer.pool.executor.submit(task);
-                    // Celery 5.7 shrinks a pool only after a time without any task.
+                    // Celery 5.7 shrinks a pool only after a time without any task. `keep` restarts that time.
                     if self.consumer.installed.is_5_7 {
                         self.consumer.pool.autoscaler.iter().for_each(|autoscaler| autoscaler.keep());
                     }
@@ -83,6 +83,7 @@ impl DeliveryLoop {
                         admission.offer(task, publication, row, &mut self.dispatcher.receiver).await;
                     }
                 }
+                // A *suspect* may have started on another worker. The judge's answer decides its *fate*.
                 Action::Ask { question, is_first } => {
                     if let Some(suspects) = &self.suspects {
                         let fate = suspects.ask(question, is_first);
@@ -152,8 +153,8 @@ impl DeliveryLoop {
         has_news
     }
 
-    /// Returns tasks to their queues by dropping them, and discards revoked ones. If the broker cannot note in a header
-    /// that a task was already logged as received, the announcer remembers that.
+    /// Returns tasks to their queues by dropping them, and discards revoked ones. `keep_fresh` has a task return as not
+    /// redelivered, with a header if it was logged as received. If the broker cannot, the announcer remembers the log.
     #[expect(clippy::vec_box, reason = "executors take boxes")]
     fn put_back(&mut self, tasks: Vec<Box<Request>>) {
         tracing::debug!("{} tasks would wait for a slot, and return to their queues", tasks.len());

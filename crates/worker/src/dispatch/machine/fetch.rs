@@ -12,6 +12,7 @@
 //! count against the limit. A *backlog* is a long run of deliveries that need no slot now, such as countdowns.
 //! `session`, `orphans` and `stored` count tasks by [`State`]: this connection's, earlier ones', and the limit store's.
 //! `pace` estimates how many tasks can start soon. `../interface.rs` explains each field of `rules` and `facts`.
+//! `link` is the state of the connection. A consumer's *credit* is how many deliveries the broker may still send to it.
 
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ impl<T: Task> Machine<T> {
             _ if queues.iter().any(QueueRules::keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
             Some(UNLIMITED) => UNLIMITED,
             Some(count) => (count / queues.len().max(1)).max(1),
-            None if queues.len() == 1 => queue.fitting(&need),
+            None if queues.len() == 1 => queue.fitting(&need), // the limit that fills the free slots
             None => 1,
         };
         prefetch(self.link.opening)
@@ -239,7 +240,7 @@ impl<T: Task> Machine<T> {
     pub(super) fn fetch(&mut self) {
         if self.rules.is_standard() {
             // A settlement that waited would leave its place empty meanwhile.
-            return self.set_limit(1);
+            return self.set_limit(/* batch */ 1);
         }
         let mut need = self.need();
         // The broker answers each batch of settlements with as many deliveries. So a batch is only an eighth of the
@@ -250,6 +251,7 @@ impl<T: Task> Machine<T> {
         if self.has_session_limit() {
             return;
         }
+        // A queue is skipped during a renewal or fetch, and if a crash could strand a cancelled consumer's deliveries.
         let mut renewals = Vec::new();
         for (id, queue) in
             self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.may_strand)
