@@ -16,7 +16,6 @@ use syn::spanned::Spanned;
 use crate::function::{Absent, Function, Input, Output, Parameter, is_named};
 use crate::options::Options;
 
-/// Expands `#[task(options)]` on the function `item`.
 pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     let options: Options = syn::parse2(options)?;
     let item: ItemFn = syn::parse2(item)

@@ -21,7 +21,6 @@ pub(crate) struct Function {
     pub(crate) output: Output,
 }
 
-/// Where the value of a parameter comes from.
 pub(crate) enum Input {
     Argument(Ident),
     /// From the worker: the `Task`, state or an extension.

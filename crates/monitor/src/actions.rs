@@ -150,7 +150,7 @@ pub(crate) async fn shut_down(monitor: &Monitor, worker: &str) -> Result<(), Err
 
 async fn resize(monitor: &Monitor, worker: String, method: &str, verb: &str) -> Result<String, Error> {
     command(monitor, &worker, method, Map::from_iter([("n", Value::from(1))])).await?;
-    monitor.inspect(std::slice::from_ref(&worker), "stats").await?;
+    monitor.inspect(std::slice::from_ref(&worker), "stats").await?; // so that pages show the new size
     Ok(format!("The pool of {worker} {verb} by one."))
 }
 

@@ -9,7 +9,8 @@
 //!                                └──▶ MainSettler: results that no child could store
 //! ```
 //!
-//! A *job* is a request as a child sees it, and its *token* is its number in this pool.
+//! A *job* is a request as a child sees it, and its *token* is its number in this pool. `driver.turn()` carries out
+//! what the scheduler decides after a change of the state.
 //!
 //! | file | purpose |
 //! |---|---|

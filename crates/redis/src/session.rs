@@ -165,7 +165,8 @@ impl Leases for RedisSession {
     }
 
     /// Leaves this lost session to the next connection, which keeps the leases of running tasks and settles the others.
-    /// The mark, epoch and URL let it find out whether Redis has restarted, lost its data, or is another server.
+    /// A changed `mark` shows it a restart of Redis, `epoch` a loss of data, and the URL another server. The names of
+    /// the leases begin with the prefix. `was_silent` means a mere timeout, and the `carrier` is that next connection.
     fn hand_over(&self, unsettled: AskUnsettled) {
         let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
         let question = lock(&self.question).take();

@@ -94,7 +94,7 @@ impl Receiver {
         message.read(&self.queue).await
     }
 
-    /// Extends the leases of messages until `until` says that they are read. Returns for each whether it is still held.
+    /// Extends (`hide`) the leases of messages until they are read. Returns for each whether it is still held.
     async fn hold(
         &self,
         messages: &[Received],
@@ -166,7 +166,7 @@ impl LeasedQueue for Receiver {
         let (later, plain) = messages.into_iter().partition(|one| is_ordered || one.is_in_s3());
         demand.supply(self.read(plain).await?);
         demand.supply(self.read(later).await?);
-        self.settler.policy.refresh(&self.queue).await;
+        self.settler.policy.refresh(&self.queue).await; // reads the queue's attributes again if they are old
         Ok(())
     }
 

@@ -33,9 +33,9 @@ def before_fork(worker: Any) -> None:
                 import_module(name)
     if not worker.is_embedded:  # a worker inside a test process must leave no patches behind
         prepare(app)
-        with suppress(Exception):  # each child builds its tracers
+        with suppress(Exception):  # after a failure, each child builds its own tracers
             require_allowed(app, "tracers")
-            tracers.share(worker)
+            tracers.share(worker)  # builds Celery's tracers now, for the first children
         if found := find_heap(app):
             found.fill_gaps()  # a child would copy a shared page for each gap of glibc's heap that it uses
 
@@ -44,11 +44,11 @@ def prepare(app: Any) -> None:
     """Installs the patches that must precede the tracers, or that also shorten the start of a child."""
     with suppress(Exception):  # as in `install`
         require_allowed(app, "settings")
-        plugins.install()
-        settings.install()
+        plugins.install()  # reads the metadata of installed packages once
+        settings.install()  # reads settings without raising exceptions
     with suppress(Exception):  # `install` reports it
         require_allowed(app, "lookups")
-        stacks.install()
+        stacks.install()  # does the same for the stacks of the current task and request
 
 
 def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:

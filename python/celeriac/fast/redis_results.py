@@ -41,7 +41,7 @@ def install(backend: Any, path: FastPath) -> None:
         deferrer = deferred if is_of_tracer and deferred and deferred.backend is backend else None
         value = None
         # A deferred result is sent without awaiting the reply, which `pipeline` reads later (`deferred.py`).
-        if deferrer and deferrer.rules.allow(request):
+        if deferrer and deferrer.rules.allow(request):  # for short tasks; see `deferral_rules.py`
             value = redis_values.of_success(backend, task_id, result, request)
             if value and deferrer.send(value, result, request):
                 return
@@ -68,10 +68,11 @@ def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, reque
         return False
     if request.chord and redis_chords.finish_part(backend, path, task_id, value, result, request):
         return True
+    # The script takes only small values. If it does not store this one, `store_result` decides, without encoding again.
     if len(value) <= LARGE and redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
         worker_page.note_stored()  # for the health checks
     else:
-        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])  # see `redis_states.py`
+        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])  # patched in `redis_states`
     if request.chord:
         backend.on_chord_part_return(request, SUCCESS, result)
     return True

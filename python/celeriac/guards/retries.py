@@ -1,6 +1,7 @@
 """Keeps `RETRY` from replacing the outcome of the retry, which is sent first and so may end first.
 
-`can_replace` in `crates/results/src/store.rs` has that rule for tasks in Rust.
+`can_replace` in `crates/results/src/store.rs` has that rule for tasks in Rust. `ending.current()` is the running
+task's record: `holds()` is `celeriac_hold_results`, and `retry_due` is its retry's ETA, or infinite until one is sent.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ SKEW = 0.5
 
 def note_sent(task_id: Any, eta: Any) -> None:
     if (end := ending.current()) and end.id == task_id and end.holds():
-        with suppress(TypeError, ValueError):  # the retry's worker reports it
+        with suppress(TypeError, ValueError):  # the retry's worker reports an invalid ETA
             end.retry_due = maybe_iso8601(eta).timestamp() if eta else 0.0
 
 
@@ -34,6 +35,8 @@ def may_be_outdated(state: Any) -> bool:
 
 
 def install(backend: Any) -> None:
+    """Makes SQLAlchemy's backend lock the row, and keep an outcome that it finds there."""
+
     def _update_result(self: Any, row: Any, result: Any, state: Any, *args: Any, **kwargs: Any) -> Any:
         if may_be_outdated(state):
             session = sys.modules["sqlalchemy.orm"].object_session(row)
@@ -49,8 +52,8 @@ def install(backend: Any) -> None:
 
 
 def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
-    """Stores `RETRY` by `call`, unless an outcome is stored. `install` and `fast/redis_states.py` check atomically."""
-    if connection := reachability.django_connection(backend):
+    """Stores `RETRY` by `call`, unless an outcome is stored. The last check is not atomic, unlike that of `install`."""
+    if connection := reachability.django_connection(backend):  # the backend is django-celery-results
         with sys.modules["django.db.transaction"].atomic(using=connection.alias):
             rows = backend.TaskModel._default_manager.filter(task_id=task_id)
             rows.update(task_id=task_id)  # changes nothing, but locks the row

@@ -44,15 +44,15 @@ class Loop:
     def run(self) -> None:
         """Returns when the worker has ended, with its `exitcode` set. A restart does not return."""
         try:
-            with coroutines.serving(self.worker.runner.wait_for):
+            with coroutines.serving(self.worker.runner.wait_for):  # offers each coroutine to the pool's runner
                 end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
         finally:
             self.worker.runner.close()
             self.requests.processes.kill_all()
             REPORTER.stop()
-            state.detach()
+            state.detach()  # resets the shutdown flags of `celery.worker.state`
             self.link.end()
-            self.requests.hooks.close()
+            self.requests.hooks.close()  # an `ExitStack` that undoes the worker's changes to the process
         self.worker.exitcode = end.code
         self.worker.on_close()
         if end.restart or self.worker.runner.has_abandoned_tasks():
@@ -69,23 +69,23 @@ class Loop:
         try:
             worker.on_start()
             worker.pidfile = pidfile
-            preloaded.before_pool()
+            preloaded.before_pool()  # imports the modules that Celery would have by now
             if worker.runner.uses_celery_pool:  # it forks at once, so the handlers and the policy must come first
                 self.take_process()
                 fetch_policy(worker.app, self.link)
             worker.runner.prepare_coroutines()
             worker.runner.warn_of_coroutines()
-            guards.follow_failover(worker.app)
+            guards.follow_failover(worker.app)  # connections leave a Redis primary that is demoted
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
             if not worker.runner.uses_celery_pool:
                 fetch_policy(worker.app, self.link)
                 self.take_process()
-            guards.follow_sentinel(worker.app)
+            guards.follow_sentinel(worker.app)  # connections leave a silent primary that Sentinel has replaced
             self.link.send(("ready", self.report()))
         except Exception as error:
             worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)
-            link.report_failure(1, repr(error))
+            link.report_failure(1, repr(error))  # 1 is the exit code
             worker.exitcode = 1
             signals.worker_shutdown.send(sender=worker)
             return False

@@ -44,7 +44,7 @@ class Sharing:
         if isinstance(get_ident(), int):  # without greenlet, Celery identifies tasks by thread ids
             self.log_once("Each running coroutine has a thread. To let them share a few, install greenlet.")
             return False
-        if option or (hook := app_hook(task)) is None:
+        if option or (hook := app_hook(task)) is None:  # a hook is synchronous code of the app around the coroutine
             return True
         self.log_once(
             f"Each coroutine for which {name_of(hook)} runs has a thread. If the synchronous hooks of a task neither "

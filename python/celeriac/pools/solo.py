@@ -36,10 +36,10 @@ class Solo(InMainProcess):
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         # A task's `SystemExit` ends no process here, so it is reported as an internal error.
         self.jobs = Jobs(packets, child.page_of(page), exit_state="internal")
-        guards.install(self.app, packets, self.jobs.page)
+        guards.install(self.app, packets, self.jobs.page)  # patches Celery's writes to the broker and the store
         self.pid = os.getpid()
-        os.register_at_fork(after_in_child=self.jobs.disown)
-        platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
+        os.register_at_fork(after_in_child=self.jobs.disown)  # a task's fork runs no jobs, and leaves the page alone
+        platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)  # waits for a messenger call
         job_signals.CHECKS.append(self.is_signalled)  # lets other threads see an interrupt
         self.worker.hub.add_reader(packets.socket.fileno(), setattr, self, "is_readable", True)
 

@@ -41,7 +41,7 @@ brokers: dict[tuple[Any, ...], Broker] = {}
 
 def is_collecting() -> bool:
     """Whether this context sends in the app's transaction. It must then not wait for the broker's own connection."""
-    return (call := COLLECTOR.get()) is not None and bool(call.is_own())
+    return (call := COLLECTOR.get()) is not None and bool(call.is_own())  # false in a receiver or an eager task
 
 
 def broker_at(address: Address) -> Broker:
@@ -57,7 +57,7 @@ class Broker:
         self.chores = Chores(self.server)  # the server calls that senders in the app's transactions postpone
         self.topology = Topology(self.server, self.chores)
         self.owner = Owner(self.server, self.topology)  # the subscriptions, the claimed messages and their lease
-        self.poller = Poller(self.owner)
+        self.poller = Poller(self.owner)  # polls the server for the owner; `hurry` wakes its thread
         self.commits = Commits(self.server, self.chores, self.send)  # wakes workers after the app's commits
         #: The server's start time and the database's name, to check that the app's transaction is in this database.
         self.identity: tuple[Any, ...] = ()
@@ -66,12 +66,12 @@ class Broker:
 
     def send(self, message: Outgoing, timeout: float | None = None) -> int:
         """Returns the number of queues that have the message on disk."""
-        if (call := COLLECTOR.get()) and call.take(self, message):
+        if (call := COLLECTOR.get()) and call.take(self, message):  # the app's transaction stores it
             return 0
         deadline = monotonic() + timeout if timeout else math.inf
         self.catch_up()
         (copies,), reached = self.server.call("CALL @schema@.send_all($1, $2)", *batch([message]), deadline=deadline)
-        if copies < 0:
+        if copies < 0:  # the exchange does not exist
             raise NotFound(f"no exchange {message.facts['exchange']}")
         for queue in reached:  # consumers in this process poll at once; an empty name stands for all queues
             if self.owner.wake(queue):
@@ -110,7 +110,8 @@ class Broker:
     def detach(self, user: Any) -> None:
         """A kombu connection has closed. The last one ends the lease and the connection to the server."""
         self.server.users.discard(user)
-        # With `needs_heir` there is no lease, or a call has failed and the lease stays for a client that reconnects.
+        # `needs_heir` means that the owner must register under a new id before its next poll. It then has no lease, or
+        # a call has failed, and the lease stays for a client that reconnects. `turn` holds the server's lock.
         if not self.server.users and self.owner.is_idle and not self.owner.needs_heir:
             with suppress(Lost, Refused), self.poller.turn():
                 if self.owner.is_idle:
@@ -125,7 +126,7 @@ def retire(database: str) -> None:
         if broker.pid != os.getpid() or server.address.given.get("dbname") != database:
             continue
         del brokers[key]
-        seen.discard(server.address.place)
+        seen.discard(server.address.place)  # a schema that was seen is never installed again, so it is forgotten
         for connection in list(server.users):
             with suppress(Lost, Refused):
                 connection.close()
@@ -133,7 +134,7 @@ def retire(database: str) -> None:
             with suppress(Lost, Refused):
                 broker.owner.leave()
                 server.call("DELETE FROM @schema@.message")
-            server.is_retired = True
+            server.is_retired = True  # the server connects no more
             broker.poller.hurry()
             if server.link:
                 server.link.close()
@@ -143,8 +144,8 @@ def retire(database: str) -> None:
 def leave_all() -> None:
     """At exit, wakes workers for tasks that have just been committed, and requeues what this process still holds."""
     for broker in list(brokers.values()):
-        if broker.pid == os.getpid() and broker.commits.is_running.locked():
-            broker.commits.look()
+        if broker.pid == os.getpid() and broker.commits.is_running.locked():  # its thread still awaits commits
+            broker.commits.look()  # does one last round of that thread's work
         # `predecessors` are this process's earlier owner ids, under which the server may still hold messages.
         if broker.pid == os.getpid() and (broker.owner.id is not None or broker.owner.predecessors):
             deadline = monotonic() + EXIT_TIMEOUT

@@ -53,6 +53,7 @@ def open_schedule(original: Any, scheduler: Any) -> Any:
     return original(scheduler)
 
 
+#: By a module's name: the patch that `compat/imports.py` applies when the module is imported.
 CHANGES = {
     "celery.backends.database.session": lambda module: wrap(module.SessionManager, "get_engine", make_engine),
     "celery.beat": lambda module: wrap(module.PersistentScheduler, "_open_schedule", open_schedule),

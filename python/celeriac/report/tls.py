@@ -155,7 +155,7 @@ def authorities(file: Any, folder: Any = None, data: Any = None) -> Parameters:
         # `get_ca_certs` omits a certificate that is no CA, such as a server's own, so the data is then taken whole.
         data = "".join(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True) or [bytes(data)]))
     paths = {"ssl_ca_certs": file, "ssl_ca_path": folder}
-    found: Parameters = {name: [text(name, path, [])] for name, path in paths.items() if path}
+    found: Parameters = {name: [text(name, path, [])] for name, path in paths.items() if path}  # `[]` drops notes
     return {**found, "ssl_ca_data": data} if data else found
 
 

@@ -28,8 +28,8 @@ class KeyOrder:
         #: The keys of the answer before, if they were in no order.
         self.earlier: set[str] = set()
 
-    def on_answer(self) -> None:
-        self.earlier = set(map(repr, self.keys)) if len(self.rises) > 1 else set()
+    def on_answer(self) -> None:  # the source has begun its next answer
+        self.earlier = set(map(repr, self.keys)) if len(self.rises) > 1 else set()  # both directions: no order
         self.keys.clear()
         self.rises.clear()
 
@@ -50,6 +50,7 @@ class KeyOrder:
         return [key]
 
     def add(self, key: Any) -> bool:
+        """Notes a key, and returns whether `earlier` has it. Only numbers and times in no order cause a warning."""
         if self.keys and len(self.rises) < 2 and key != self.keys[-1]:
             try:
                 self.rises.add(key > self.keys[-1])

@@ -55,7 +55,7 @@ def perform_sync(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> 
             value = function(*args, **kwargs)
         keep(run, scope, name, value)
         run.checkpoint(is_end=True)
-    return run.copy(name, scope.data["steps"][name])
+    return run.copy(name, scope.data["steps"][name])  # through the serializer, as a later run reads it
 
 
 async def perform_async(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> Any:
@@ -75,7 +75,7 @@ async def perform_async(run: Run, name: str, function: Any, args: Any, kwargs: A
 @contextmanager
 def within(run: Run, scope: Scope, name: str) -> Iterator[None]:
     """Surrounds a step: notes that it has begun, and refuses one that changes the state of a loop around it."""
-    states = run.loops[-1].states if run.loops and not run.steps else None
+    states = run.loops[-1].states if run.loops and not run.steps else None  # unchecked beside another open step
     before, begun = states and states.snapshot(), len(scope.names)
     # `run.steps` has the open steps: `False` at the checkpoint before the function, and `True` while that runs.
     run.steps[name], token = False, WITHIN_STEP.set(run)
@@ -98,11 +98,11 @@ def keep(run: Run, scope: Scope, name: str, value: Any) -> None:
         if iscoroutine(value):
             value.close()
         raise CheckpointError(f"{name!r} returns an awaitable; pass an `async def` function that awaits it")
-    run.require_commit(name)
+    run.require_commit(name)  # raises within an open database transaction
     run.keep_step(scope, name, value)
     # A step's name may repeat in each item, but an idempotency key of that name would be the same for all items.
-    if run.loops and name == run.key_name:
-        if name == run.keyed_step:
+    if run.loops and name == run.key_name:  # the last name that `idempotency_key` has got
+        if name == run.keyed_step:  # an earlier item has run this step with that key
             run.warn(f"uses idempotency_key({name!r}) for several items; add the item's id to the name")
         run.keyed_step = name
     # The retry has been sent with its checkpoints, so it will not notice this step.

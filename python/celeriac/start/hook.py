@@ -1,4 +1,4 @@
-"""The changes to Celery's modules by which celeriac takes over its workers and schedulers."""
+"""Takes over Celery's workers and schedulers. `install` runs each of `CHANGES` when its module is imported."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 
 from ..compat.imports import install as install
 from ..compat.patch import replace_directly
-from ..pools import ALIASES
+from ..pools import ALIASES  # the names of celeriac's own pools
 
 
 def check_celery() -> None:
@@ -29,7 +29,7 @@ def change_worker(module: Any) -> None:
 
     sys.modules["celery.concurrency"].ALIASES.update(ALIASES)
     worker.install(module.Worker)
-    process_signals.note_installers(module)
+    process_signals.note_installers(module)  # remembers Celery's functions that install signal handlers
 
 
 def change_command(module: Any) -> None:

@@ -30,7 +30,7 @@ def assume() -> None:
         set_main(script, None)
     else:
         set_main(str(package / "__main__.py"), "celery.__main__")
-    if script and not getattr(sys.flags, "safe_path", False):
+    if script and not getattr(sys.flags, "safe_path", False):  # Python would have added the script's folder
         sys.path.append(os.path.dirname(script))
 
     # Celery's workers in the background are `python -m celery`, which `pkill celery` leaves alone.
@@ -38,7 +38,7 @@ def assume() -> None:
     words = [*([script] if script and not is_module else ["-m", "celery"]), *sys.argv[1:]]
     command = getattr(sys, "orig_argv", [sys.executable])
     # Celery's words replace all from `-X title=` on, and the interpreter's earlier options stay.
-    own = next((at - 1 for at, word in enumerate(command) if word.startswith("title= ")), 1)
+    own = next((at - 1 for at, word in enumerate(command) if word.startswith("title= ")), 1)  # 1: from the start
     command[own:] = words
     # Operators' scripts also search `ps` for the command that was typed.
     titles.show_command([*command, f"[{typed}]"] if typed else command)

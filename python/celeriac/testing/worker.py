@@ -66,7 +66,7 @@ class EmbeddedWorker(Worker, WorkController):
     failure: Any = None
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        state.install()
+        state.install()  # makes `celery.worker.state` show the messenger's state
         # Tests may start several workers. `sockets.selected()` directs calls to the messenger of this one.
         self.sockets, self.is_ready = sockets.current(), Event()
         self.has_prefetch_option = options.get("prefetch_multiplier") is not None

@@ -108,7 +108,6 @@ pub(super) async fn read(
     Ok((Log::replay(found.parts), [found.tags, found.others].concat()))
 }
 
-/// The deliveries so far.
 #[derive(Default)]
 struct Found {
     /// The snapshots and changes that make up the log.

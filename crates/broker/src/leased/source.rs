@@ -1,7 +1,7 @@
 //! The state of one consumed queue: its open demands, and the timers of its leases.
 //!
-//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *slot* is one place of the prefetch
-//! limit, which the session's queues share. A *surplus* is the messages that have arrived and find no slot. To
+//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *slot* here is one place of the
+//! prefetch limit, which the queues share. A *surplus* is the messages that have arrived and find no slot. To
 //! *release* a message is to end its lease, so that the broker delivers it again.
 
 use std::collections::{HashMap, VecDeque};
@@ -36,6 +36,7 @@ pub(super) struct Source {
     pub turn: u64,
     /// The number of slots that its deliveries take.
     pub slots: usize,
+    /// Its `outbox` has the changes of leases that the broker has not confirmed.
     pub leases: Leases,
     /// The ids of the rejected messages that are held, the oldest first.
     rejected: VecDeque<String>,

@@ -154,7 +154,6 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// The rights that RabbitMQ asks for.
 fn rights(usage: &Use) -> BTreeSet<(Right, &str)> {
     let Topology { exchanges, queues, bindings } = &usage.declares;
     let mut rights = BTreeSet::new();

@@ -67,7 +67,6 @@ pub fn queues(worker: &Worker) -> Vec<TaskQueue> {
     worker.settings.consumed().iter().map(|name| worker.settings.queues.queue(Some(name))).collect()
 }
 
-/// The subject of the findings about a queue.
 pub fn subject(queue: &TaskQueue) -> String {
     format!("queue {}", queue.name())
 }
@@ -129,7 +128,7 @@ pub fn keeping(worker: &Worker) -> Option<Use> {
     is_set.then_some(Use { sends: vec![Address::queue(failed::QUEUE)], ..keep })
 }
 
-/// What workers do to recover the tasks of dead ones, if this broker can.
+/// What workers do to recover the tasks of dead ones, if this broker can. The settings get no result store (`None`).
 pub fn recovering(worker: &Worker, transport: &dyn Transport) -> Option<Use> {
     let report = &worker.report;
     let recovery =

@@ -54,8 +54,7 @@ pub(super) const CHECK_INTERVAL: f64 = 0.25;
 ///
 /// The tests read this value. In the manual, only `docs/reference/cluster.md` repeats it.
 pub const SUSPICION_TIMEOUT: f64 = 2.4;
-/// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat
-/// intervals.
+/// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat intervals.
 const REPLAY_MAX_AGE: f64 = 2.4;
 /// A member can become a watcher while its last heartbeat is at most this many of its intervals old. This limit does
 /// not remove existing watchers.
@@ -162,7 +161,6 @@ impl FailureDetector {
         is_silent_despite_lag || (is_timely && seems_silent)
     }
 
-    /// Whether a member's silence exceeds the suspicion timeout.
     fn is_silent(&self, member: &Member, now: f64) -> bool {
         let (last, timeout) = self.deadline(member);
         now - last.max(self.silent_since) > timeout
@@ -315,7 +313,6 @@ impl FailureDetector {
         self.duplicates.on_claim();
     }
 
-    /// Keeps only the members of a new roster.
     pub(super) fn retain(&mut self, roster: &Roster) {
         self.members.retain(|hostname, _| roster.member(hostname).is_some());
         self.drifted.retain(|hostname| roster.member(hostname).is_some());

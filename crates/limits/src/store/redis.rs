@@ -153,7 +153,7 @@ impl Redis {
     }
 
     async fn connect(&self, link: &mut Link) -> RedisResult<Connection> {
-        link.attempt.connect(&self.target, TIMEOUT, None).await
+        link.attempt.connect(&self.target, TIMEOUT, /* answer_timeout */ None).await
     }
 
     /// Runs a script. Both its arguments and its answer are one JSON text, followed by the messages of tasks.

@@ -178,7 +178,6 @@ impl Task {
         self.attempts.iter().rev().find_map(time)
     }
 
-    /// The class in the repr of its exception.
     pub(crate) fn exception_type(&self) -> Option<String> {
         self.exception.as_deref().filter(|_| self.state() != State::Succeeded).map(class_of)
     }

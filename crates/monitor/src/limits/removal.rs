@@ -121,7 +121,7 @@ impl<'a> Removal<'a> {
         lines
     }
 
-    /// Pages through each *lane*, the waiting tasks of one key, and removes those that the filter chooses.
+    /// Pages through each lane, and removes what the filter chooses. `own_limited` lists only this broker's backlogs.
     async fn remove_all(&mut self, is_stopping: impl Fn() -> bool) -> Result<(), Error> {
         if self.fate == (Fate::Return { is_forced: false }) {
             self.wait_for_workers().await?;

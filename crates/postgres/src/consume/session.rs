@@ -37,7 +37,8 @@ impl PostgresSession {
         Ok((PostgresSession(Handle { owner, id }), inbox))
     }
 
-    /// Settles deliveries, and sets the prefetch limit if one is given. Requeued transient messages are sent anew.
+    /// Settles deliveries, and sets the prefetch limit if one is given. `state.end` returns the requeued transient
+    /// messages, which are sent anew. `confirmed` waits until the server has settled the rows.
     async fn settle_with(&self, settlements: &[Settlement], limit: Option<Prefetch>) -> Result<(), Error> {
         let Handle { owner, id } = &self.0;
         let (has_rows, resends) = owner.change(|state| {
@@ -68,7 +69,7 @@ impl Handle {
             (&subscription.exclusive, Type::BOOL),
         ];
         let sql = "CALL @schema@.subscribe($1, $2, $3, $4)";
-        topology::outcome(&*owner.life.link()?, sql, &parameters, queue, "").await?;
+        topology::outcome(&*owner.life.link()?, sql, &parameters, queue, /* exchange */ "").await?;
         owner.change(|state| state.subscribe(*id, &subscription, Instant::now()))
     }
 
@@ -81,7 +82,7 @@ impl Handle {
     async fn close(self) -> Result<(), Error> {
         let _one_at_a_time = self.owner.subscribing.lock().await;
         let queues = self.owner.change(|state| Ok(state.close(self.id)))?;
-        self.owner.drained().await?;
+        self.owner.drained().await?; // until the current poll has ended, and all is settled
         for queue in queues {
             self.remove_consumer(&queue).await?;
         }

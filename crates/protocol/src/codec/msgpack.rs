@@ -17,7 +17,6 @@ const NAME: &str = "msgpack";
 /// wrong, and lists can be nested.
 const MAX_PREALLOCATED: usize = 1024;
 
-/// Reads one value with at most `max_depth` levels.
 pub(super) fn read(data: &[u8], max_depth: usize) -> Result<Value, DecodeError> {
     let mut reader = Reader { rest: data, max_depth };
     let value = reader.value(0)?;

@@ -190,7 +190,7 @@ impl MainProcess {
 
     /// Ends the worker with the exit code 0. See [`exit`](Self::exit).
     pub async fn stop(&self) {
-        self.exit(0, false).await;
+        self.exit(0, /* restart */ false).await;
     }
 
     /// Has it kill its children and return from `Worker.start` with this exit code, or start anew. Returns when it has
@@ -271,7 +271,7 @@ impl MainProcess {
     }
 
     async fn ask(&self, message: impl FnOnce(u64) -> Writer) -> link::Answer {
-        self.0.link.room().await;
+        self.0.link.room().await; // waits while too many requests are queued
         self.0.link.request(message).await
     }
 }

@@ -89,7 +89,7 @@ pub(super) async fn declare(
         if kind == ExchangeKind::Fanout.as_str() {
             let channels = &client.keys.channels;
             let channel = channels.subscription(&binding.exchange, &binding.routing_key);
-            let old = channels.old_subscription(&channel);
+            let old = channels.old_subscription(&channel); // the name in kombu before 5.4, if that is in use
             fanout.bind(&binding.queue, channel).await?;
             if let Some(old) = old {
                 fanout.bind(&binding.queue, old).await?;

@@ -21,7 +21,7 @@ const MAX_BODY_BYTES: usize = 16 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
 
-/// Answers a worker that starts with the revoked ids and the clock.
+/// Answers a starting worker's `hello` with the revoked ids and the clock.
 pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Answer {
     let arguments = arguments.rest();
     learn_from_hello(consumer, &arguments)?;
@@ -57,7 +57,7 @@ fn from_node(arguments: &Map) -> &str {
 }
 
 pub(super) fn active(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
-    let mut budget = if arguments.flag("safe") { 0 } else { MAX_BODY_BYTES };
+    let mut budget = if arguments.flag("safe") { 0 } else { MAX_BODY_BYTES }; // `safe` shows only reprs
     let active = consumer.requests.at(Stage::Active);
     Ok(Value::List(active.iter().map(|info| describe(consumer, info, &mut budget)).collect()))
 }
@@ -123,9 +123,8 @@ fn arguments_of(consumer: &Consumer, info: &RequestInfo, budget: &mut usize) -> 
     body.decode(&accept).ok().map(|body| (body.args.into(), body.kwargs.into()))
 }
 
-/// Describes a request (`celery/worker/request.py`, `info`). The size of its body is subtracted from
-/// `budget`. If that is too small, or the body cannot be decoded, the arguments are shown as their caller
-/// formatted them.
+/// Describes a request (`celery/worker/request.py`, `info`). The size of its body is subtracted from `budget`. If that
+/// is too small, or the body cannot be decoded, the arguments are shown as their caller formatted them.
 fn describe(consumer: &Consumer, info: &RequestInfo, budget: &mut usize) -> Value {
     let headers = &info.headers;
     let (args, kwargs) = arguments_of(consumer, info, budget).unwrap_or_else(|| {

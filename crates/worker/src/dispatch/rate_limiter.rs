@@ -13,10 +13,10 @@ const LATE: Duration = Duration::from_millis(5);
 /// The longest interval, which means forever: larger ones would overflow.
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// Items that wait for the rate limit of their task, in one lane for each task. It never reads a clock.
+/// Items that wait for the rate limit of their task, in one *lane* for each name (not a lane of the limit store).
 ///
 /// Like Celery's token bucket, it holds one token: the next item is released one interval after the last one,
-/// and an idle time does not save up more.
+/// and an idle time does not save up more. It never reads a clock.
 pub(super) struct RateLimiter<T> {
     lanes: BTreeMap<Arc<str>, Lane<T>>,
     /// The lanes with waiting items, by the time of the next release.

@@ -19,9 +19,8 @@ use crate::request::revokes::Revokes;
 use crate::request::{Request, RequestInfo};
 use crate::settings::{AppSettings, Settings};
 
-/// Runs requests concurrently (Celery's pool). It checks as late as possible whether a request is revoked,
-/// sends events and updates the counters, and settles every request. A request that it drops is delivered
-/// again.
+/// Runs requests concurrently (Celery's pool). It checks as late as possible whether a request is revoked, sends events
+/// and updates the counters, and settles every request. A request that it drops is delivered again.
 #[async_trait]
 pub trait Executor: Send + Sync {
     /// The most requests that run at once.
@@ -30,17 +29,15 @@ pub trait Executor: Send + Sync {
     /// Changes how many requests run at once, as far as possible. Running requests are not affected.
     fn resize(&self, concurrency: usize);
 
-    /// Adds a request, which starts after the next [`wake`](Self::wake). The prefetch limit bounds how many
-    /// wait.
+    /// Adds a request, which starts after the next [`wake`](Self::wake). The prefetch limit bounds how many wait.
     fn submit(&self, request: Box<Request>);
 
     /// Starts submitted requests. If it returns true, more of them could run at once: call it again soon, so
     /// that short tasks do not wait behind one that turns out to be long.
     fn wake(&self) -> bool;
 
-    /// The number of deliveries that it wants prefetched, where that is more than the usual limit. It changes
-    /// with the tasks that run. When the usual limit applies again,
-    /// [`discard_waiting`](Self::discard_waiting) is called.
+    /// The number of deliveries that it wants prefetched, where that is more than the usual limit. It changes with the
+    /// tasks that run. When the usual limit applies again, [`discard_waiting`](Self::discard_waiting) is called.
     fn prefetch_boost(&self) -> watch::Receiver<usize> {
         watch::channel(0).1
     }

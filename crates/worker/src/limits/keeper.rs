@@ -130,7 +130,7 @@ impl Keeper<'_> {
         self.exchange(/* leaves */ true).await
     }
 
-    /// Returns when the next exchange is due, by the first two rows of the table above.
+    /// Returns when the next exchange is due, by the table's first two rows. `is_urgent` means that a task waits.
     async fn wait_for_work(&mut self) {
         let limiter @ Limiter { permits, outbox, asked, is_labelled, .. } = self.limiter;
         // The worker *registers* its broker's name in the store, once it has left a label on the broker (`brokers.rs`).
@@ -180,7 +180,7 @@ impl Keeper<'_> {
         self.has_permits = !holds.is_empty();
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
-        // Only a complete or an otherwise empty exchange lists the sources that this worker serves.
+        // Only a complete or an idle exchange lists the sources that this worker serves. `wants` asks for tasks.
         let is_pulse = is_complete || (wants.is_empty() && holds.is_empty());
         let (rests, serves) = if is_pulse { self.served() } else { Default::default() };
         let request = Exchange {
@@ -220,8 +220,8 @@ impl Keeper<'_> {
                     // The retries keep their locks, but this worker does not hold them: they wait in the broker.
                     limiter.forget_retries();
                 }
-                limiter.permits.confirm(now, &ended, &reply.lost);
-                let verdicts = std::mem::take(&mut reply.verdicts);
+                limiter.permits.confirm(now, &ended, &reply.lost); // `lost` permits went to other workers
+                let verdicts = std::mem::take(&mut reply.verdicts); // the store's answers to the offers
                 let taken = reply.taken.drain(..).filter_map(|taken| self.accept(taken)).collect();
                 self.update_view(reply, is_complete, is_labelled);
                 // Without a delivery loop, the permits are dropped and their messages return.

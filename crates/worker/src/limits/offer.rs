@@ -18,7 +18,7 @@ use crate::shared::Consumer;
 const MAX_NAMED_HEADERS: usize = 100;
 
 pub(crate) enum NoOffer {
-    /// It never can, for this reason.
+    /// The request can never be offered, for this reason.
     Unfit(String),
     /// The Python process that decodes its arguments has failed. A later attempt may succeed.
     NotNow,
@@ -75,7 +75,7 @@ pub(crate) async fn offer(
         warn_of_headers(consumer, task, limits.confine(&mut keys, app, &headers).map_err(NoOffer::Unfit)?);
     }
     let envelope = Envelope {
-        message: info.marked_message(),
+        message: info.marked_message(), // a header tells the next worker how far the task is announced
         exchange: origin.exchange.clone(),
         routing_key: origin.routing_key.clone(),
         redelivered: origin.redelivered,
@@ -145,6 +145,7 @@ pub(super) async fn with_arguments<T: Send + 'static>(
     };
     let (body, accept) = (info.plain_body().map_err(unreadable)?, consumer.settings.accept.clone());
     let Some(codec) = consumer.codec.as_deref() else { return attempt(body, accept).await? };
+    // `is_needed` says that only the codec reads this content type.
     if !is_needed(codec, &body.content_type)
         && let Ok(outcome) = attempt(body.clone(), accept).await
     {

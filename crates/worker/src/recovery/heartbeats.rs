@@ -94,7 +94,7 @@ impl Heartbeats {
             let records = log.records();
             (records.closed_since(written), records.closings)
         };
-        let Some(closed) = closed else { return };
+        let Some(closed) = closed else { return }; // a heartbeat is shorter than their blanks
         let blanks: Vec<_> = closed.into_iter().map(|serial| log.blank(serial)).collect();
         if try_join_all(blanks.iter().map(|blank| log.write(blank))).await.is_ok() {
             let mut written = lock(&self.written);
@@ -132,7 +132,7 @@ impl Heartbeats {
             // Checking for a judge costs a request to the broker, so it happens once in a pulse.
             if written.polled_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after)) {
                 written.polled_at = Some(now);
-                log.wanted.notify_one();
+                log.wanted.notify_one(); // asks for that check
             }
         }
         is_written

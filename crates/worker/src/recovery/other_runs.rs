@@ -8,7 +8,8 @@
 //!
 //! A broker that holds countdowns is asked for them before and after the workers, because a task moves between the two.
 //!
-//! Every worker answers every question, so all tasks that are lost at the same time share one *search*.
+//! Every worker answers every question, so all tasks that are lost at the same time share one *search*. An [`Early`] is
+//! the recovery log's record of an early task; `hides_retries` says that it may have sent a retry unnoticed.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -43,7 +43,7 @@ impl Config {
             gossip_beat,
             events: self.event_settings()?,
             control: self.control_settings()?,
-            conf: self.changed(),
+            conf: self.changed(), // the settings that differ from their defaults, for `inspect conf`
             conf_defaults: self.unchanged(),
             ..self.unchecked_settings()
         })
@@ -62,7 +62,7 @@ impl Config {
     #[doc(hidden)]
     pub fn unchecked_settings(&self) -> Settings {
         let mut settings = Settings::default();
-        self.copy_to(&mut settings);
+        self.copy_to(&mut settings); // copies the values that the worker takes as they are
         Settings {
             concurrency: self.worker_concurrency.unwrap_or(settings.concurrency),
             prefetch_multiplier: self.worker_prefetch_multiplier.unwrap_or(settings.prefetch_multiplier),
@@ -157,7 +157,7 @@ impl Config {
             serializer: serializer("event_serializer", &self.event_serializer)?,
             // As Celery's receiver: the serializer in use, and JSON.
             accept: accept("event_serializer", &[self.event_serializer.clone(), "json".to_owned()])?,
-            exact_utcoffset: false,
+            exact_utcoffset: false, // events state whole hours, as before Celery 5.7
         })
     }
 

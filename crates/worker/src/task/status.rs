@@ -85,7 +85,7 @@ impl Status {
         // Without `celeriac_hold_results`, nothing is delayed: the task waits for the write, which may fail.
         if !writes.holds {
             let attempt = |_| self.report(&meta, headers, /* is_delayed */ false);
-            return writes.insist(Write::to_store("state", headers), attempt).await;
+            return writes.insist(Write::to_store("state", headers), attempt).await; // retries as settings allow
         }
         // A direct attempt is made only if no other write waits for the store. An outage or a timeout delays the state.
         if lock(&self.delayed).is_none() && writes.waiting().for_store == 0 {
@@ -138,7 +138,7 @@ impl Status {
         }
     }
 
-    /// Has the task's own states wait until the guard is dropped.
+    /// Has the task's own states wait until the guard is dropped, so that the caller can store `STARTED` first.
     pub(crate) async fn reserve(&self) -> MutexGuard<'_, bool> {
         self.may_store.lock().await
     }

@@ -9,6 +9,7 @@
 
 The *tracer* is Celery's synchronous code around a task. A *function* is one that `sync_to_async` runs. A `Call` has a
 `tracer_thread` if its functions run in the tracer's thread, and a `loan` if other threads borrow that thread's locals.
+A `Call` is one run of a task's coroutine, and its `thread` is the tracer's.
 """
 
 from __future__ import annotations
@@ -84,15 +85,15 @@ def begin(app: Any, call: Call) -> None:
     """Runs first in the coroutine. Where the task needs it, `sync_to_async` then uses the loop's `QueryThreads`."""
     if call.thread != threading.get_ident():
         # asgiref hides the values of another thread, such as the language that `task_prerun` has activated.
-        getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())
+        getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())  # `id` stands for doing nothing
     if call.tracer_thread is not None or call.loan is not None:
         forget_outer_threads()
     elif call.session is None:
         return
     if call.session is not None:
-        follow_connections()
+        follow_connections()  # patches Django, so that the session learns of new connections
         if call.shares_thread:
-            call.session.leave_to_others()  # the thread's other tasks need its connections
+            call.session.leave_to_others()  # borrows only connections in a transaction; other tasks need the rest
     if (loop := asyncio.get_running_loop()) not in _threads:
         _threads[loop] = QueryThreads(bound_of(app))
     attach_again(loop)

@@ -46,7 +46,7 @@ def installed(connections: Connections) -> Iterator[None]:
 
 
 @contextmanager
-def shared(connections: Iterable[Any]) -> Iterator[None]:
+def shared(connections: Iterable[Any]) -> Iterator[None]:  # Django otherwise refuses their use in another thread
     connections = list(connections)
     for each in connections:
         each.inc_thread_sharing()
@@ -76,7 +76,7 @@ def added_to(connection: Any) -> dict[str, Any]:
     return {name: value for name, value in vars(connection).copy().items() if name not in names}
 
 
-def state() -> dict[tuple[str, str], Any]:
+def state() -> dict[tuple[str, str], Any]:  # `blocks.py` compares these, to notice what a decorator has undone
     """The transactions and the added attributes of this thread's connections, by the alias and a name."""
     found: dict[tuple[str, str], Any] = {}
     for alias, each in of_thread().items() if are_configured() else ():
@@ -88,7 +88,7 @@ def state() -> dict[tuple[str, str], Any]:
 
 def close(connections: Iterable[Any]) -> None:
     for each in list(connections):
-        with suppress(Exception), shared([each]):  # it is broken, and Django has dropped it
+        with suppress(Exception), shared([each]):  # if closing fails, Django has dropped the connection anyway
             each.close()
 
 

@@ -34,10 +34,10 @@ class Greenlets(Threads):
         self.waiting: set[int] = set()  # the tokens, or numbers, of the jobs that have not begun
         self.running: dict[int, GreenJob] = {}
         self.by_greenlet: dict[Any, GreenJob] = {}
-        self.prepared: set[str] = set()  # the names of the tasks whose functions `track_body` has wrapped
+        self.prepared: set[str] = set()  # the tasks whose functions `track_body` has wrapped to set a job's phase
 
     def start(self, processes: Processes) -> None:
-        plugins.install()
+        plugins.install()  # reads the metadata of packages once, and not in each greenlet
         backends.share_redis_connections(self.app, self.is_in_task, on_created=self.follow_backend)
         self.greenlets = self.worker.pool_cls(UNLIMITED, app=self.app)
         self.greenlets.start()
@@ -71,7 +71,7 @@ class Greenlets(Threads):
 
     def announce(self, signal: Any) -> None:
         """Sends a shutdown signal of eventlet's pool. Celery's pool would send it while it waits for its tasks."""
-        if self.name == "eventlet" and self.packets and state.should_terminate is None:
+        if self.name == "eventlet" and self.packets and state.should_terminate is None:  # it has started; not cold
             signal.send(sender=self.greenlets)
 
     def interrupt(self) -> None:
@@ -100,7 +100,7 @@ class Greenlets(Threads):
         self.waiting.remove(token)
         current = greenlet.getcurrent()
         self.running[token] = self.by_greenlet[current] = GreenJob(task_name, current)
-        packets = self.trace(job)
+        packets = self.trace(job)  # runs the task through `call`, and returns the answers for the messenger
         self.running.pop(token).end()
         del self.by_greenlet[current]
         self.send(packets)

@@ -52,7 +52,7 @@ class Call:
         caller.require_postgres()
         caller.require_transaction()
         self.destination.prepare()
-        self.destination.check(caller.fetch(self.destination.question))
+        self.destination.check(caller.fetch(self.destination.question))  # raises if the transaction cannot send there
         if self.is_optional and self.delay and not self.destination.can_update:
             raise TransactionError(
                 "This transaction cannot update its task, which could overtake the callbacks before it"
@@ -84,7 +84,7 @@ class Call:
         """Returns whether it keeps the message: a task for the insert, or its event `task-sent` for afterwards."""
         if not self.is_own():
             return False
-        if "task_id" not in message.facts:
+        if "task_id" not in message.facts:  # `facts` are the fields that the broker's SQL reads
             is_event = broker is self.broker and message.facts["routing_key"] == "task.sent"
             self.events += [message] if is_event else []
             return is_event
@@ -119,7 +119,7 @@ class Call:
                 "may be too old for that; repeat the transaction"
             )
         self.is_stored = True
-        queues = set(answer["queues"])
+        queues = set(answer["queues"])  # `prioritized` has those for which `check_priorities` has run
         for queue in queues - self.broker.prioritized if any(one.facts["priority"] for one in self.rows) else ():
             self.broker.chores.add(("priorities", queue), partial(self.broker.check_priorities, queue))
         self.broker.commits.watch(answer["transaction"], queues, self.events)
@@ -156,7 +156,7 @@ def send_task(app: Any, /, *args: Any, **options: Any) -> Any:
         if call.is_own():
             producer = options.get("producer") or options.get("publisher") or app.pool
             call.require_own(broker_of(options.get("connection") or producer.connection))
-            if LIMIT.get() < math.inf and producer is app.pool and not options.get("connection"):
+            if LIMIT.get() < math.inf and producer is app.pool and not options.get("connection"):  # it has a deadline
                 with free_connection(app) as connection:
                     return celerys_send_task(app, *args, **{**options, "connection": connection})
         return celerys_send_task(app, *args, **options)

@@ -1,6 +1,7 @@
 """The `Pager` for SQLAlchemy's `select` or `Query`: finds its order and unique columns, and reads its pages.
 
 A *term* is one expression of the order. A row's *key* has its values for the terms, which are selected as last columns.
+`pager.py` calls and documents `call`, `read`, `compare`, `any_of` and `compile`. `refuse` raises an error.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ class SelectPager(Pager):
         super().__init__(name, warn)
         #: Whether a row of one value is given as that value.
         self.unpacks = True
-        self.is_awaited = False
+        self.is_awaited = False  # whether the loop is an `async for`
         if isinstance(select, Query):
             session = select.session if session is None else session
             select = select.filter()  # a dynamic relationship becomes a plain query
             first = select.column_descriptions[0]
-            self.unpacks, select = first["expr"] is first["entity"], select.statement
+            self.unpacks, select = first["expr"] is first["entity"], select.statement  # only for a whole model
         self.check(select)
         self.select = select.order_by(None)
         entity = sa.inspect(select.column_descriptions[0].get("entity"), raiseerr=False)
@@ -97,7 +98,7 @@ class SelectPager(Pager):
         session = self.session()
         return getattr(session, "sync_session", getattr(session, "sync_connection", session))
 
-    def term(self, clause: Any) -> Term:
+    def term(self, clause: Any) -> Term:  # unwraps labels, and notes DESC and NULLS FIRST or LAST
         found = []
         while not isinstance(clause, expression.ScalarSelect):
             if isinstance(clause, elements._textual_label_reference):
@@ -155,7 +156,7 @@ class SelectPager(Pager):
             part = sa.cast(part, sa.Float(53))  # a `real` is compared with more digits than it shows
         return sa.type_coerce(part, Raw())
 
-    def clause(self, term: Term) -> Any:
+    def clause(self, term: Term) -> Any:  # for ORDER BY; an unknown database is told to sort NULLs as the largest
         part, is_descending, nulls_last = term
         if nulls_last is None and self.dialect.name not in NULLS_ARE_LARGEST and self.may_be_null(part):
             nulls_last = not is_descending
@@ -208,9 +209,9 @@ class SelectPager(Pager):
         return COMPARISONS[operator](part, sa.bindparam(None, value, Raw(), expanding=operator == "IN"))
 
     def any_of(self, ranges: list[list[Any]]) -> Any:
-        return sa.case(*((sa.and_(*conditions), 1) for conditions in ranges)) == 1
+        return sa.case(*((sa.and_(*conditions), 1) for conditions in ranges)) == 1  # unlike OR, this uses no index
 
-    def compile(self, expression: Any) -> tuple[str, str]:
+    def compile(self, expression: Any) -> tuple[str, str]:  # the SQL, without and with its parameters
         compiled = expression.compile(dialect=self.dialect)
         values = [sorted(map(str, one.value)) if one.expanding else one.effective_value for one in compiled.bind_names]
         return str(compiled), " ".join(map(str, [compiled, *values]))
@@ -264,5 +265,5 @@ def equalities(condition: Any) -> Iterator[tuple[Any, Any]]:
             yield from ((part.left, part.right), (part.right, part.left))
 
 
-def is_within(parts: Any, others: Any) -> bool:
+def is_within(parts: Any, others: Any) -> bool:  # false without parts, as for a table without a primary key
     return len(parts) > 0 and all(part in others for part in parts)

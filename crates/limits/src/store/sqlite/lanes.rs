@@ -15,7 +15,6 @@ use super::schema::Statements;
 use super::unique::runner_of;
 use crate::exchange::CONSTANTS;
 
-/// The lanes at one moment.
 pub(super) struct Lanes<'a> {
     pub db: &'a Connection,
     pub now: f64,
@@ -41,6 +40,7 @@ pub(super) struct Ready {
 
 impl Lanes<'_> {
     /// A new position or turn, behind all others of this rank. The rank is the task's priority, and lower comes first.
+    /// `CONSTANTS.rank` exceeds every serial number, so a division by it gives the rank back.
     pub(super) fn next_place(&self, rank: i64) -> i64 {
         self.serial.set(self.serial.get() + 1);
         rank * CONSTANTS.rank + self.serial.get()
@@ -90,7 +90,7 @@ impl Lanes<'_> {
         Ok(())
     }
 
-    /// Places the lanes whose time for that has come, but at most `reviews.0` of them.
+    /// Places the lanes that are due, up to the limit `reviews.0` for one request.
     pub(super) fn review(&self) -> Result<()> {
         let sql = "SELECT lane FROM celeriac_limit_passing WHERE review <= ?1 ORDER BY review LIMIT +?2";
         let lanes = self.db.all(sql, params![self.now, CONSTANTS.reviews.0], |row| row.get(0))?;
@@ -119,7 +119,7 @@ impl Lanes<'_> {
                 let rank = position / CONSTANTS.rank;
                 let kept = turn.map(|turn| rank * CONSTANTS.rank + turn % CONSTANTS.rank);
                 db.change(
-                    "INSERT OR IGNORE INTO celeriac_limit_ready VALUES (?1, ?2, ?3)",
+                    "INSERT OR IGNORE INTO celeriac_limit_ready VALUES (?1, ?2, ?3)", // source, rate, due
                     params![source, rate, self.now],
                 )?;
                 let sql = "UPDATE celeriac_limit_lane SET source = ?2, rate = ?3, turn = ?4 WHERE name = ?1";

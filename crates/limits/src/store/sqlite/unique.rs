@@ -8,7 +8,8 @@
 //! The table `memo` has each key's last success, and the table `held` says which worker has a holder's retry. An
 //! entry's `worker` is NULL while it waits, and empty while an operator has its permit, so `worker > ''` means that a
 //! worker has it. A row of `lock` has no `entry` while its task waits for a retry, and is then valid until `kept`.
-//! `offer.age` is the number of seconds since the call reached its worker.
+//! `offer.age` is the seconds since the call reached its worker, and `retry_gap` the time for which a lock outlasts a
+//! retry's way through the broker. Here a *verdict* is the store's answer to an offer.
 //!
 //! | the *holder* of the call's unique key | the verdict |
 //! |---|---|
@@ -24,7 +25,6 @@ use rusqlite::{Connection, Result, params};
 use super::schema::{Clock, Statements};
 use crate::exchange::{CONSTANTS, HoldState, Offer, Verdict};
 
-/// The unique keys at one moment.
 pub(super) struct Locks<'a> {
     pub db: &'a Connection,
     pub clock: &'a Clock,

@@ -38,7 +38,6 @@ struct ClusterPage {
     traffic: Option<Traffic>,
 }
 
-/// A worker in a list.
 pub(crate) struct Row {
     pub name: String,
     /// `online`, `left` or `lost`.

@@ -29,7 +29,6 @@ const TOO_LARGE: Value = Value::Int(-1);
 /// A state of more bytes is written alone. Redis serves nobody else while a script runs.
 const SMALL: usize = 16 << 10;
 
-/// A state of a task that is ready to be written.
 #[derive(Clone)]
 pub(super) struct EncodedState {
     pub(super) id: String,
@@ -47,8 +46,7 @@ impl EncodedState {
         if let Some(algorithm) = settings.compression.filter(|_| is_final) {
             data = compression::compress(&data, algorithm).map_err(|error| Error::encode(&id, error))?;
         }
-        // The message of a retry is sent before its state is stored, so another worker may have ended the
-        // task.
+        // The message of a retry is sent before its state is stored, so another worker may have ended the task.
         Ok(EncodedState {
             id,
             data,
@@ -85,7 +83,7 @@ impl Batch for Writer {
     /// Makes one attempt. After any trouble each state is written alone, so that only its own caller gets its error.
     async fn answer(&self, states: &[EncodedState]) -> Vec<bool> {
         let mut call = self.store_result.by_hash();
-        self.add_arguments(&mut call, states, &[], Some(LARGE));
+        self.add_arguments(&mut call, states, /* replaceable */ &[], Some(LARGE));
         let Some(Value::Array(answers)) = self.connection.try_once(&call).await else { return Vec::new() };
         answers.iter().map(|answer| matches!(answer, Value::Int(0 | 1))).collect()
     }
@@ -102,7 +100,7 @@ impl Writer {
         }
         let attempt = |socket, _| self.write_by_transaction(socket, state);
         if transaction::run(&self.connection, state.retries, attempt).await? != Some(true) {
-            self.write_by_script(state, None).await?;
+            self.write_by_script(state, /* limit */ None).await?;
         }
         Ok(())
     }
@@ -148,6 +146,7 @@ impl Writer {
         }
     }
 
+    /// Adds the keys, the expiry, the serializer, a replaceable hash, the limit, and the states (`store_result.lua`).
     fn add_arguments(
         &self,
         call: &mut Cmd,

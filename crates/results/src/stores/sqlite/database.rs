@@ -23,7 +23,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The sender for a reply. Errors are text.
 pub(super) type Reply<T> = oneshot::Sender<Result<T, String>>;
 
 pub(super) enum Request {
@@ -40,7 +39,6 @@ pub(super) enum Write {
     Chord { group: String, operation: Operation, expires: Option<Duration> },
 }
 
-/// The requests of one round.
 #[derive(Default)]
 struct Batch {
     writes: Vec<(Write, Reply<Answer>)>,

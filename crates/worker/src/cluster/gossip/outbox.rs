@@ -29,10 +29,8 @@ use crate::shared::Consumer;
 
 /// The most messages that wait for the broker. Further ones are dropped.
 const WAITING: usize = 4096;
-/// The most messages that are published concurrently.
 const CONCURRENCY: usize = 64;
-/// If the broker takes longer to accept a message, and has accepted no other one in the meantime, it was
-/// blocked.
+/// If the broker takes longer to accept a message, and has accepted no other one in the meantime, it was blocked.
 const BLOCKED: Duration = Duration::from_secs(1);
 /// The most beats that wait for the broker's confirmation. More would only arrive late, but one is too few, because the
 /// broker may never confirm it.

@@ -7,7 +7,8 @@
 //!
 //! The *line* is the tasks that wait for a slot. A task is *ahead* if the executor has it before a slot is free. The
 //! worker is *paced* if it keeps no task that will not start soon. [`Broker::Credit`] is RabbitMQ. `credit.rs` explains
-//! the fields of a [`Queue`]; its `limit` is 0 while the worker stands back.
+//! the fields of a [`Queue`]. Its `limit` is 0 while the worker stands back, and `has_passed` says that a task has
+//! returned meanwhile. `has_news` says that it has delivered or lost its consumer since the last poll.
 
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ impl<T: Task> Machine<T> {
         self.facts.now >= since + self.pace.max_wait()
     }
 
-    /// Whether all slots have long tasks.
+    /// Whether all slots have long tasks: the executor has neither got nor ended one since `progress`.
     pub(crate) fn is_stuck(&self) -> bool {
         self.free() == 0 && self.has_waited(self.progress)
     }
@@ -97,6 +98,7 @@ impl<T: Task> Machine<T> {
                 is_paced && queue.all[State::Due] > 0
             }
         };
+        // A queue is not polled while its consumer is being renewed, or if it must always keep that consumer.
         let open =
             self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.keeps_consumer());
         let times = open.filter(|(_, queue)| needs_poll(queue)).map(|(id, queue)| (queue.poll_at, *id));
@@ -123,6 +125,7 @@ impl<T: Task> Machine<T> {
         let is_doubtful = match (self.rules.broker, queue.rules) {
             // A RabbitMQ policy may have given a countdown's message a time to live that is over by now.
             (Broker::Credit, _) if ticket.was_scheduled => true,
+            // The broker may drop a task for a second return, or if the queue `drops` by age, length or few returns.
             (Broker::Credit, rules) => rules.counts_deliveries && (ticket.is_redelivered || rules.drops),
             (_, rules) => rules.counts_deliveries,
         };
@@ -225,7 +228,7 @@ impl<T: Task> Machine<T> {
             return Some(SOON);
         }
 
-        // Long tasks beyond the limit return even if no other worker is idle.
+        // Long tasks beyond the limit and the wanted prefetch count (`window`) return even if no other worker is idle.
         let has_surplus =
             is_slow && movable().count() > limit.max(self.window().unwrap_or(self.facts.slots + 1));
         let may_return = !rules.counts_deliveries && (is_wanted || has_surplus);

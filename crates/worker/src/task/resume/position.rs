@@ -120,7 +120,7 @@ impl<'a> Position<'a> {
         });
         (self.item, self.cursor) = (Some(item), cursor);
         if let (Some(state), Some(open)) = (self.own_state(), &self.open) {
-            lock(state).allow_changes(Arc::downgrade(open));
+            lock(state).allow_changes(Arc::downgrade(open)); // the state may change while this `Weak` lives
         }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Position<'a> {
         level.checkpoints.unless_stopped()?;
         let (name, states, warnings) = (&self.name, self.snapshot()?, &level.checkpoints.warnings);
         level.checkpoints.change(true, |record| {
-            let scope = level.advance(name, record);
+            let scope = level.advance(name, record); // notes progress here and in the outer scopes
             scope.finish_item(name, warnings);
             scope.cursors.insert(name.clone(), self.cursor.clone());
             if let Some(stored) = scope.states.get_mut(name) {
@@ -192,12 +192,13 @@ impl<'a> Position<'a> {
             if self.cursor.is_null() {
                 scope.finish_loop(name, warnings);
             }
+            // The record names the last loop and cursor, which monitors show.
             name.clone_into(record.step.get_or_insert_default());
             record.newer_cursor = Some(self.cursor.clone());
         });
         self.item = None;
         if let Some(state) = self.own_state() {
-            lock(state).allow_changes(Weak::new());
+            lock(state).allow_changes(Weak::new()); // a dead `Weak` forbids changes between items
         }
         Ok(())
     }
@@ -215,7 +216,7 @@ impl<'a> Position<'a> {
 /// an earlier run has finished the loop.
 fn open(level: Level<'_>, name: &str) -> Result<(Value, Option<Arc<()>>), CheckpointError> {
     let opened = level.begin(name, |scope| {
-        let open = scope.loops.get(name).is_none().then(Arc::default);
+        let open = scope.loops.get(name).is_none().then(Arc::default); // `loops` has those that have ended
         scope.open_loop = open.as_ref().map(Arc::downgrade).unwrap_or_default();
         (scope.cursors.get(name).cloned().unwrap_or_default(), open)
     })?;
