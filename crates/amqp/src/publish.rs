@@ -31,12 +31,10 @@ const OWN_CHANNELS: usize = 16;
 /// How often a message is sent again because the broker has refused others.
 const RESENDS: usize = 10;
 
-/// The channels of a connection that publish.
 pub(crate) struct Publishers {
     link: Link,
     max_message_size: Arc<AtomicUsize>,
     shared: Mutex<Option<Arc<Publisher>>>,
-    /// Limits the messages with a channel of their own.
     own_channels: Semaphore,
     stalls: Arc<Stalls>,
 }
@@ -84,8 +82,7 @@ impl Publishers {
         Ok(publisher)
     }
 
-    /// Publishes a message and waits for its confirm. A refusal for its size teaches `max_message_size` the broker's
-    /// limit.
+    /// Publishes a message and waits for its confirm. A refusal for its size sets `max_message_size` to the limit.
     pub(crate) async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let mut needs_own_channel = message.body.len() > self.max_message_size.load(Relaxed);
         let mut resends = 0..RESENDS;

@@ -23,7 +23,6 @@ const OVERDUE: i64 = 15 * SECOND;
 /// If a form has been superseded for longer than this, the instances disagree for another reason than a deploy.
 const DISAGREEMENT: i64 = 600 * SECOND;
 
-/// An entry of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
     pub app: String,
@@ -110,7 +109,6 @@ fn has_other_destination(one: &Record, other: &Record) -> bool {
 pub enum Operation {
     /// Skip its runs.
     Pause,
-    /// Send its runs again.
     Resume,
     /// Send it once now, even if it is paused. Its next run stays as it is.
     Run,

@@ -217,7 +217,7 @@ impl App {
     /// # }
     /// ```
     pub fn result<T>(&self, id: impl Into<String>) -> AsyncResult<T> {
-        AsyncResult::new(id.into(), self.0.store.clone(), false)
+        AsyncResult::new(id.into(), self.0.store.clone(), /* ignored */ false)
     }
 
     /// The group that [`GroupResult::save`], or Python's `GroupResult.save`, has stored under this id. The

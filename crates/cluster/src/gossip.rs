@@ -39,7 +39,6 @@ const MAX_MEMBERS: usize = 5_000;
 /// This worker, and Celery's two intervals.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// The node's name.
     pub hostname: String,
     pub pid: u32,
     /// Seconds between two checks for lost members.
@@ -55,7 +54,6 @@ impl Config {
     }
 }
 
-/// A worker's classic gossip.
 #[derive(Debug)]
 pub struct Gossip {
     config: Config,

@@ -30,7 +30,6 @@ pub struct MingleError {
 /// The result of asking the other workers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Synced {
-    /// The number of workers that replied.
     pub replied: usize,
     /// The number of workers that replied with content: Celery's `sync with N nodes`.
     pub nodes: usize,

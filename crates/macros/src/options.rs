@@ -21,7 +21,6 @@ pub(crate) struct Options {
     pub(crate) period: Option<(Ident, TokenStream)>,
     /// The option `retry_if`, a function of the error.
     pub(crate) retry_if: Option<Expr>,
-    /// The types of errors in the option `autoretry_for`.
     pub(crate) autoretry_for: Vec<ExprPath>,
     /// The limits for the whole cluster, with their values.
     pub(crate) limits: Vec<(Ident, TokenStream)>,

@@ -2,6 +2,7 @@
 //!
 //! A *question* is a remote control command that expects replies. Each reaches all workers, so a large cluster has a
 //! rate limit for them. A *gap* is a time in which the monitor may have missed events.
+//! The monitor is *watched* while a person opens its pages, and *scraped* while a program fetches its metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -45,7 +46,7 @@ pub(crate) struct Monitor {
     pub retrying: tokio::sync::Mutex<()>,
     pub pausing: tokio::sync::Mutex<()>,
     live: Mutex<Live>,
-    /// Wakes the loops when somebody begins to watch.
+    /// Wakes the loops when somebody begins to watch or to scrape.
     watched: Notify,
 }
 
@@ -88,8 +89,7 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Whether the monitor has listened for long enough, and is current enough, to know all workers and their
-    /// heartbeats.
+    /// Whether the monitor has listened for long enough, and is current enough, to know all workers and heartbeats.
     pub(crate) fn knows_workers(&self, now: f64) -> bool {
         let has_listened =
             self.listening_since.is_some_and(|since| (self.caught_up - since).abs() >= ROLL_CALL);
@@ -126,7 +126,7 @@ pub(crate) struct Foreign {
 }
 
 impl Foreign {
-    /// A running scheduler records a heartbeat periodically (`HEARTBEAT` in `crates/beat/src/instance.rs`).
+    /// Whether three heartbeats are missing. They come every 30 s (`HEARTBEAT` in `crates/beat/src/instance.rs`).
     pub(crate) fn has_stopped(&self) -> bool {
         self.seen.is_some_and(|seen| now() - seen > 90.0)
     }

@@ -50,7 +50,6 @@ pub(crate) struct Options {
     pub has_wide_wildcards: bool,
 }
 
-/// The order in which several queues are served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Each queue gets an equal share; they take turns in being first.

@@ -22,12 +22,13 @@ from .call import Call
 
 #: SIGUSR1 brings a soft limit to a pool's process. SIGURG brings all interruptions in the pool solo.
 SIGNALS = (signal.SIGUSR1, signal.SIGURG)
-#: After this many seconds without a turn, the loop counts as blocked.
+#: After this many seconds in which the loop has not run `deliver`, it counts as blocked.
 BLOCKED_AFTER = 0.1
 
 
 @contextmanager
 def interrupting(call: Call, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """Wraps the pool's handlers of `SIGNALS`, if it has any. Python lets only the main thread set handlers."""
     is_main = threading.current_thread() is threading.main_thread()
     handlers = [Handler(each, call, loop) for each in SIGNALS if is_main and callable(signal.getsignal(each))]
     try:
@@ -91,6 +92,7 @@ class Handler:
                 self.call.tracer_thread.raise_if_interrupted()
             return
         error, task = self.error, asyncio.current_task(self.loop)
+        # In `selectors` and outside of any asyncio task, the loop is only waiting for I/O, and is not blocked.
         if error is None or module.startswith(("asyncio.", __package__)) or (module == "selectors" and task is None):
             return
         if task is not None and task is self.call.task:

@@ -22,6 +22,7 @@ MAX_CONFIRMS = 64
 
 
 def install(path: FastPath) -> None:
+    """The path needs these three methods unpatched. `path.runs()` turns false if the app replaces a bypassed one."""
     require_stock(Channel, "basic_publish")
     path.bypasses(Channel, "send_method")
     path.bypasses(Connection, "drain_events")

@@ -13,6 +13,7 @@ also deletes its counter before it sends the body, so a kill in between loses th
 
 `end` is the part's `Ending` (`ending.py`). `end.writes` has what a server has not taken yet, and `end.confirm()` adds
 the messages that RabbitMQ does not confirm. `end.is_repeated` says that this call retries such a write.
+`mark_body` marks the chord's body as a possible copy, because an earlier run of the part may have sent it.
 """
 
 from __future__ import annotations
@@ -62,6 +63,7 @@ def install(backend: Any) -> None:
 
 
 def follow(rules: Policy) -> None:
+    """Turns each guard on if a cure can make a part end twice, or run again while its claim lasts."""
     global counts_once, waits_for_claims
     counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
     waits_for_claims = rules.returns_early or rules.recovers
@@ -139,6 +141,7 @@ def guard_counter(cls: type, name: str, position: int) -> None:
 
 def is_lost(backend: Any, task_id: str) -> bool:
     try:
+        # Only a random UUID is never reused. Under any other id, the stored state may be of an earlier call.
         return is_random(task_id) and isinstance(
             backend.get_task_meta(task_id, cache=False).get("result"), WorkerLostError
         )

@@ -3,6 +3,7 @@
 `carry_out` is for a task whose worker has died (`crates/worker/src/recovery.rs`), `has_succeeded` for one whose child
 has not confirmed its result (`fast/deferred.py`), and `has_ended` for one that still holds its unique key.
 A `call` is a task's message: its request as a dict, its body, its content type and its content encoding.
+*Actions* are what Celery's code would have done to the broker, such as sending an event. The messenger does them.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
 def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ...], error: Exception) -> bool:
     """Stores the failure and calls the errbacks, with the events in `actions`. Returns false if the task had ended."""
     backend = (task or worker.app).backend
-    guard_store(backend)
+    guard_store(backend)  # wraps the store, so that a part of a chord counts once, for example
     reachability.drop_closed_connections()
     meta = stored(backend, task_id) if reachability.can_be_asked(backend) else {}
     # Whoever has stored that state may also have called the errbacks, or sent the body of the chord.
@@ -57,7 +58,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
         return False
     context, is_readable = context_of(worker.app, call)
     if task and is_readable:
-        dead = SimpleNamespace(app=worker.app, hostname=call[0]["hostname"])
+        dead = SimpleNamespace(app=worker.app, hostname=call[0]["hostname"])  # stands in for the dead worker
         request = lost.request_of(dead, actions, task.name, *call)
         # `last_delivery` has Celery store the failure although a late task's options would requeue its message.
         with lost.last_delivery(task) if task.acks_late else nullcontext():
@@ -86,7 +87,7 @@ def stored(backend: Any, task_id: str) -> Any:
 
 def context_of(app: Any, call: tuple[Any, ...]) -> tuple[Any, bool]:
     """The task's request, and whether its body was accepted. Otherwise it has no errbacks and no workflow."""
-    message = lost.Delivered(app, None, *call)
+    message = lost.Delivered(app, None, *call)  # no actions, because the message is only decoded
     try:
         args, kwargs, embed = message.payload
     except (KombuError, TypeError, ValueError):

@@ -28,7 +28,7 @@ class WorkerBlueprint(blueprint.Blueprint):
     def apply(self, parent: Any, **options: Any) -> WorkerBlueprint:
         """Adds what Celery's own steps would, then creates the app's steps of the worker and of the consumer."""
         worker = parent
-        preloaded.before_steps()
+        preloaded.before_steps()  # imports the modules that Celery's own steps would have loaded
         worker.hub = worker.create_hub()
         worker.timer = worker.hub.timer
         worker.autoscale = bounds(options.get("autoscale"))
@@ -38,7 +38,7 @@ class WorkerBlueprint(blueprint.Blueprint):
         normalise_options(worker, worker.report_notes)
         if resumable := sys.modules.get("celeriac.resumable.task"):
             resumable.check_tasks(worker.app)  # `celeriac check` sends no `worker_init`
-        worker.runner = choice.create_runner(worker)
+        worker.runner = choice.create_runner(worker)  # the object that runs the tasks of the chosen pool
         worker.pool = worker.runner.pool
         super().apply(worker, **options)
         worker.consumer = Consumer(worker)
@@ -118,7 +118,7 @@ def install(cls: Any) -> None:
         return setup_defaults(worker, *args, **options)
 
     cls.setup_defaults = note_prefetch_option
-    state.install()
+    state.install()  # makes `celery.worker.state` show the messenger's state
 
 
 def is_given(name: str, options: dict[str, Any]) -> bool:

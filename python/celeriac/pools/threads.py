@@ -38,7 +38,7 @@ class Threads(InMainProcess):
         self.pid = os.getpid()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
-        wire.close(page)
+        wire.close(page)  # the descriptor of the shared page, which threads do not use
         # Closes the pool at exit, as `concurrent.futures` does: a worker in a daemon thread never gets to close it.
         threading._register_atexit(self.close)  # type: ignore[attr-defined]
         Thread(target=self.read_jobs, name="Jobs", daemon=True).start()

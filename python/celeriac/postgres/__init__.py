@@ -10,7 +10,7 @@ Each module uses only those that follow it:
     transport, channel, revoking    what kombu and `kept_revokes.py` call
     broker                          what the connections of a process share
     commits                         wakes workers after a caller's commit
-    poller, owner                   its thread and its lease
+    poller, owner                   the thread that polls, and a consuming connection's lease
     deliveries, pace                what waits for callbacks, and when to poll
     topology, row, revocation       declarations, and the stored formats
     priorities                      refuses them without a stated order
@@ -52,4 +52,4 @@ def _allow_brackets(module: Any) -> None:
 
 def install() -> None:
     imports.install({"kombu.transport": _register, "kombu.connection": _allow_brackets})
-    _setting.install()
+    _setting.install()  # makes Django's `delay_on_commit` insert its task in the open transaction

@@ -49,7 +49,7 @@ class Pace:
             self.unnotified_until = math.inf
         was_woken, self.is_woken = self.is_woken, False
         if found in (Found.ENOUGH, Found.ROWS) and not listens:
-            self.pause = FIRST_PAUSE
+            self.pause = FIRST_PAUSE  # no NOTIFY will announce the next task
         elif found is Found.TRANSIENT_MESSAGES and was_woken:
             self.pause = max(self.pause, SHORT_PAUSE)  # wakeups announce these messages, so a long pause can stay
         elif found is not Found.NOTHING:

@@ -70,7 +70,7 @@ def main_facts(worker: Any) -> dict[str, Any]:
 
 
 def own_content_type(serializer: Any) -> str | None:
-    """The content type of a serializer that kombu has and the messenger does not."""
+    """The content type of a serializer that the messenger lacks, such as a `json` that the app has replaced."""
     is_own = isinstance(serializer, str) and serializer not in ("json", "msgpack", "yaml")
     return registry.name_to_type.get(serializer) if is_own or serializer == "json" and not writes_json() else None
 
@@ -104,11 +104,12 @@ def worker_facts(worker: Any) -> dict[str, Any]:
     # With sample lines to imitate, the messenger writes its log itself. Otherwise it passes Python this level and up.
     facts["log_samples"] = log_probe.samples(worker)
     facts["log_through_app"] = None if facts["log_samples"] else logs.level()
-    facts["identity"] = process.identity()
+    facts["identity"] = process.identity()  # the user, groups and umask, which the messenger adopts
     facts["revoked"] = statedb.revoked(worker)
     facts["app"] = worker.app.main or "__main__"
-    # The app may have registered serializers of its own, whose names mean nothing to the messenger.
+    # Only with kombu's own JSON decoder may the messenger decode JSON in place of the pool's children.
     facts["json_is_kombus"] = getattr(registry, "_decoders", {}).get("application/json") is json.loads
+    # Content types, because the names of the app's own serializers mean nothing to the messenger.
     facts["accept"] = sorted(prepare_accept_content(worker.app.conf.accept_content))
     return facts
 

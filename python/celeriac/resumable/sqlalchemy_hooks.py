@@ -1,7 +1,8 @@
 """Listens to SQLAlchemy's writes, commits and rollbacks, so that no checkpoint gets ahead of an open transaction.
 
 It reports to `uncommitted.py`, and to the run's `Transactions`. An *owner* is a session or a connection. Its *work*,
-the changes in its current transaction, is kept in its attribute `celeriac_work`.
+the changes in its current transaction, is kept in its attribute `celeriac_work`. `on_change` begins the work, and
+`on_statement` does so if the SQL writes. `end_work` closes the work, and returns `None` if none was open.
 
 `getattr(owner, name, bool)()` calls a method that not every version has, and is false without it.
 """

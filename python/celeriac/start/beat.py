@@ -79,8 +79,8 @@ def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
 
     # Only this patch, now: `hook.install` would import modules after `--detach` has closed the zip of this package.
     hook.change_beat(celery.apps.beat)
-    celery.apps.beat.Beat.Service.workers_variables = ()  # the variables of health checks are this scheduler's own
-    titles.install()
+    celery.apps.beat.Beat.Service.workers_variables = ()  # hides no variable of health checks from the messenger
+    titles.install()  # sets the process title where setproctitle is missing
     for name, (value, text) in HEALTH.items():
         shown = {"metavar": value, "help": text, "help_group": "Options of celeriac only"}
         beat.params.append(CeleryOption([name], expose_value=False, callback=to_environment, **shown))

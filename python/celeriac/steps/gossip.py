@@ -130,6 +130,7 @@ class Gossip(gossip.Gossip):
         return {conf.event_serializer or "json", *(["json"] if accepts_json else [])}
 
     def election(self, id: str, topic: str, action: Any = None) -> None:
+        """`pack` lets any `action` cross the messenger, and `act` unpacks it on the winner."""
         messenger.call("election", id=str(id), topic=topic, action=pack(action, self.app.conf.event_serializer))
 
     def act(self, topic: str, action: Any) -> None:

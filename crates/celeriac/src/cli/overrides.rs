@@ -48,6 +48,7 @@ pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder,
 /// # Errors
 /// When an option or a setting is invalid.
 pub fn configured(app: App, words: &[String]) -> Result<App, Error> {
+    // The last argument of `options::add` chooses the global options, not those of `worker`.
     let command =
         options::add(clap::Command::new("celeriac").no_binary_name(true).args_override_self(true), true);
     let usage = |error: clap::Error| {
@@ -58,7 +59,6 @@ pub fn configured(app: App, words: &[String]) -> Result<App, Error> {
     Ok(global(AppBuilder::from(&app), &given)?.build()?)
 }
 
-/// Applies `--workdir`.
 pub(super) fn change_directory(options: &Given) -> Result<(), Error> {
     let Some(folder) = options.value::<PathBuf>("workdir") else { return Ok(()) };
     env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))

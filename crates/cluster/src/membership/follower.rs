@@ -4,7 +4,7 @@
 //! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the beats stop,
 //! followers take turns to send a *probe*, which asks for the leader, and take its place if there is none (see
 //! `takeover.rs`). Shortly before, one follower asks all for a sign of life in a *roll call* (see `roll_call.rs`). On a
-//! slow broker all of that takes longer (see `lag.rs`).
+//! slow broker all of that takes longer, by the seconds of `lag.extension()`. `search.rs` explains each `Step`.
 
 mod call_state;
 mod lag;
@@ -59,7 +59,7 @@ pub(super) struct Follower {
     had_certain_leader: bool,
     /// When a watcher checks its leader's heartbeats next.
     check_due: Option<f64>,
-    /// What the last check has shown.
+    /// What the last check has shown: whether this worker keeps up, and whether the leader is suspected or lost.
     signs: LeaderSigns,
 }
 
@@ -177,7 +177,6 @@ impl Follower {
         leader.is_some_and(|leader| leader.watchers.get(1) == Some(&node))
     }
 
-    /// The leader's hostname, and those of all watchers.
     pub(super) fn leader_and_watchers(&self, roster: &Roster) -> (Option<Arc<str>>, Vec<Arc<str>>) {
         let Some(leader) = &self.leader else { return (None, Vec::new()) };
         let watchers = leader.watchers.iter().filter_map(|node| roster.hostname(*node));
@@ -220,7 +219,6 @@ impl Follower {
         terms.check_jump(beat, is_member)
     }
 
-    /// Takes over what a beat says about the leader.
     pub(super) fn on_beat(&mut self, beat: &Beat, is_new_leader: bool, now: f64) {
         self.leader = Some(KnownLeader {
             node: beat.node,
@@ -315,7 +313,6 @@ impl Follower {
         self.is_led_by(node) && term == terms.current() && (!self.is_synced(members, terms) || is_newer)
     }
 
-    /// Takes over the leader's roster.
     pub(super) fn on_snapshot(
         &mut self,
         snapshot: &Snapshot,
@@ -336,7 +333,6 @@ impl Follower {
         Ok(())
     }
 
-    /// Asks for a snapshot if that is due.
     pub(super) fn ask_for_snapshot(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.steady;
         if self.snapshot_due.is_some_and(|due| due <= now) {

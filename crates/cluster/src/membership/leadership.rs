@@ -2,6 +2,7 @@
 //! of members, and broadcasts periodic *beats*. A *term* is the numbered time in which one worker leads. A *probe* asks
 //! whether there is a leader, and a *roll call* asks all members for a sign of life. A new leader is *established* when
 //! no rival has objected to its first beat. `members.detector` finds the members whose heartbeats have stopped.
+//! `Subscriptions` are for the `events` of all workers, for messages to all `watchers`, and for those to the leader.
 //!
 //! A follower becomes the leader ([`Leadership::claim`]) when the search for a silent leader finds none, or
 //! at once when the leader has named it as its successor and announces that it stops. A leader becomes a
@@ -40,7 +41,6 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    /// A worker that has never had a leader.
     pub(super) fn new(local: &LocalNode, now: Time) -> Self {
         Leadership {
             role: Role::Follower(Box::new(Follower::new(now.steady, local.config.beat))),
@@ -81,7 +81,7 @@ impl Leadership {
         }
         self.terms.report_leader(cx.local.id(), cx.local.hostname.clone(), cx);
         leader.beat(Key::Beat, members, &mut self.terms, &mut self.revocations, cx);
-        leader.remove_left(members, cx);
+        leader.remove_left(members, cx); // those that left while this worker only watched
         self.role = Role::Leader(Box::new(leader));
     }
 
@@ -122,7 +122,7 @@ impl Leadership {
         Ok(false)
     }
 
-    /// Our own beat came back: the others have received it, too.
+    /// Our own beat came back, so the others have it too. `leader.on_echo` is true the first time.
     fn on_echo(&mut self, beat: &Beat, members: &mut Members, cx: &mut Context<'_>) {
         if let Role::Leader(leader) = &mut self.role
             && beat.term == self.terms.current()
@@ -206,6 +206,7 @@ impl Leadership {
     }
 
     fn tick_leader(&mut self, members: &mut Members, cx: &mut Context<'_>) {
+        // A leader that stops receiving its own heartbeats cannot watch others, so after a while it `must_end`.
         let hears_itself = members.hears_itself(cx);
         // `settle` is true at the moment when this leader becomes established.
         if let Role::Leader(leader) = &mut self.role
@@ -246,7 +247,7 @@ impl Leadership {
         self.role.is_leader()
     }
 
-    /// A probe had a receiver.
+    /// The broker has accepted a probe. `is_alone`: it was so quick that few other workers can be starting.
     pub(super) fn on_accepted(&mut self, cx: &Context<'_>) {
         if let Role::Follower(follower) = &mut self.role {
             let is_alone = self.is_quiet_start && follower.search.is_broker_idle(cx.now.steady);

@@ -32,8 +32,7 @@ use crate::state::Worker;
 
 /// A tick that is later than this, in seconds, shows that this worker has stalled.
 const MAX_TICK_DELAY: f64 = 1.0;
-/// Seconds after a stall in which the messages that arrived meanwhile are handled before anything is
-/// concluded.
+/// Seconds after a stall in which the messages that arrived meanwhile are handled before anything is concluded.
 const CATCH_UP: f64 = 0.2;
 
 /// A worker's membership in its cluster. See the [module documentation](crate::membership).
@@ -172,8 +171,7 @@ impl Membership {
         self.catching_up_until.get_or_insert(now.steady + CATCH_UP);
     }
 
-    /// Whether messages that arrived during a stall are still being handled. At the end, all deadlines start
-    /// again.
+    /// Whether messages that arrived during a stall are still being handled. At the end, all deadlines start again.
     fn is_catching_up(&mut self, now: Time) -> bool {
         let Some(end) = self.catching_up_until else { return false };
         if now.steady < end {
@@ -192,6 +190,7 @@ impl Membership {
         }
     }
 
+    /// Begins a connection. `beat` has arrived before it, and `away` is the seconds since the last input.
     fn on_connected(&mut self, beat: Option<&Beat>, away: f64, cx: &mut Context<'_>) {
         // Term 0 means that this worker has known no leader yet.
         if self.leadership.terms.current() > 0 {
@@ -299,6 +298,7 @@ impl Membership {
             }
         }
         if self.catching_up_until.is_none() && members.roster.member(&event.hostname).is_some() {
+            // Warns if the sender's clock differs from ours. After a stall, the event's age would look like that.
             let drift = members.detector.drift(event, cx.now);
             cx.actions.extend(drift.map(Action::Drifted));
         }

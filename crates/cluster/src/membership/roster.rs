@@ -14,7 +14,6 @@ use super::member::{Departure, Member, MemberChange};
 use super::message::Snapshot;
 use crate::node_id::NodeId;
 
-/// The members, and the version to which their changes led.
 #[derive(Debug, Default)]
 pub struct Roster {
     members: HashMap<Arc<str>, Arc<Member>>,
@@ -47,7 +46,6 @@ impl Roster {
         self.members.is_empty()
     }
 
-    /// Whether no further worker can join.
     pub(super) fn is_full(&self) -> bool {
         self.len() >= MAX_MEMBERS
     }
@@ -67,7 +65,6 @@ impl Roster {
         self.order.values().filter_map(|hostname| self.members.get(hostname))
     }
 
-    /// Whether the member with this hostname has this node id.
     pub(super) fn has(&self, hostname: &str, node: NodeId) -> bool {
         self.member(hostname).is_some_and(|member| member.node == Some(node))
     }
@@ -83,7 +80,6 @@ impl Roster {
         self.iter().take_while(|member| &*member.hostname != hostname).filter(can_watch).count()
     }
 
-    /// The number of the next worker that joins.
     pub(super) fn next_number(&self) -> u64 {
         self.order.last_key_value().map_or(1, |(number, _)| number + 1)
     }
@@ -133,7 +129,6 @@ impl Roster {
         }
     }
 
-    /// Replaces everything by a leader's roster.
     pub(super) fn replace(&mut self, snapshot: &Snapshot) {
         *self = Roster {
             version: snapshot.version,

@@ -25,7 +25,6 @@ const MAX_JUMP: u64 = 1_000;
 /// Our own leader's term may be this far ahead: it may have outbid several rivals between two beats.
 const MAX_RAISE: u64 = 10_000;
 
-/// The current term, and what was seen of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Terms {
     /// The current term; 0 before there was any.
@@ -64,7 +63,6 @@ impl Terms {
         self.highest = self.current;
     }
 
-    /// Follows a leader into its term.
     pub(super) fn follow(&mut self, term: u64) {
         self.current = term;
         self.highest = self.highest.max(term);

@@ -2,6 +2,7 @@
 //!
 //! celeriac's workers obey `pause_queue` and `resume_queue`, and the broker stores the pause for them. Any other worker
 //! needs `cancel_consumer`, so the monitor remembers those workers, to send them `add_consumer` at the resume.
+//! On a shared broker, `own_workers` drops the workers of other deployments, and `check_queue` refuses their queues.
 
 use celeriac::control::Reply;
 use celeriac_protocol::{Map, Value};
@@ -55,9 +56,9 @@ pub(crate) async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     });
     for (queue, is_paused) in &changes {
         if *is_paused {
-            remember(monitor, queue, Vec::new()).await?;
+            remember(monitor, queue, /* workers */ Vec::new()).await?;
         } else {
-            consume_again(monitor, queue, &[]).await?;
+            consume_again(monitor, queue, /* resumed */ &[]).await?;
         }
     }
     if !changes.is_empty() {
@@ -151,7 +152,7 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
         removal.run(/* is_stopping */ || false).await?;
         purged += removal.removed;
     }
-    monitor.live().queues.sample(queue, Some(0), now());
+    monitor.live().queues.sample(queue, /* depth */ Some(0), now());
     Ok(format!("Deleted {} from {queue}.", counted(purged, "message")))
 }
 

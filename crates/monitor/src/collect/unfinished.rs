@@ -100,8 +100,7 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     for reply in replies {
         let Some(tasks) = reply.value.as_map().filter(|tasks| tasks.get("error").is_none()) else { continue };
         let mut ids: BTreeSet<_> = tasks.iter().map(|(id, _)| id.to_owned()).collect();
-        // Celery's workers do not list the tasks that wait for a rate limit or an ETA, so all received ones count as
-        // held.
+        // Celery's workers do not list tasks that wait for a rate limit or an ETA, so all received ones count as held.
         if !monitor.live().cluster.workers.get(&reply.node).is_some_and(|worker| worker.is_celeriac()) {
             ids.extend(due.iter().filter(|task| task.state() == State::Received).map(|task| task.id.clone()));
         }

@@ -56,13 +56,13 @@ pub(crate) struct Owner {
     /// Subscriptions change one at a time, so that the server and the state agree.
     pub(super) subscribing: tokio::sync::Mutex<()>,
     schema: Schema,
+    /// When a worker counts as dead, and whether its messages then return early. `None` for any other consumer.
     terms: Option<LeaseTerms>,
     /// Values that change when the server restarts or fails over. Only a worker, an owner with `terms`, reads them.
     marks: Mutex<Marks>,
     state: Mutex<State>,
     /// The state has changed, so a poll may be due.
     changed: Notify,
-    /// Whether a poll is under way.
     is_polling: watch::Sender<bool>,
     /// The link for polls.
     polls: Weak<Link>,
@@ -101,6 +101,7 @@ impl Owner {
         owner.claim.extend((asked + CLAIM).into());
         tokio::spawn(owner.clone().run(link, Wakeups { notifications, sent: server.sent.subscribe() }));
         if terms.is_some() {
+            // Takes over the carried rows of this worker's lost connections, and settles their other rows.
             owner.inherit().await.inspect_err(|error| owner.life.end(error.clone()))?;
         }
         Ok(owner)
@@ -211,6 +212,7 @@ static LEFT: LazyLock<Error> = LazyLock::new(|| Error::Lost(format!("{} in order
 async fn register(link: &Link, id: i64, terms: Option<LeaseTerms>) -> Result<bool, Error> {
     let (process, presence) = &*PROCESS;
     // With the machine (`place`) and the process on record, other workers there release this owner as soon as it dies.
+    // A worker whose messages must not return early leaves the machine out.
     let is_recognizable = presence.is_some() && terms.is_none_or(|terms| terms.returns_early);
     let parameters: [Parameter<'_>; 6] = [
         (&id, Type::INT8),

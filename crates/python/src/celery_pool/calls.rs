@@ -54,7 +54,8 @@ impl CeleryPool {
     }
 
     /// Celery acknowledges a task. For a running task, the acknowledgement is postponed until `finished` if it is an
-    /// early task in a pool like `solo`, or a late task whose failure may have to be kept or whose writes still wait.
+    /// early task in a pool like `solo` (`is_ack_postponed`, which also sets `acks_late`), or a late task whose failure
+    /// may have to be kept or whose writes still wait.
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
         let info = state.requests.info(token);
         let waits = |info: &RequestInfo| {
@@ -118,7 +119,7 @@ impl CeleryPool {
                 info.progress.doubt();
             }
             info.count(counted_as, &parts.counters);
-            // A requeued task's failure is not final. `keep_failed` is false only if a shutdown has cancelled it.
+            // A requeued failure is not final. `keep_failed` (`""`: no traceback) is false if a shutdown cancels it.
             let may_acknowledge = !(has_failed && is_final) || parts.keep_failed(&info, &exception, "").await;
             if is_ack_due && may_acknowledge {
                 held.request.end(Outcome::DecidedByCelery(Settlement::AckNow), &parts.events);
@@ -129,7 +130,7 @@ impl CeleryPool {
 
     /// Celery's tracer has raised. As in Celery, the slot is freed, and the message of a late task stays unacknowledged
     /// until the worker ends. With `solo`, Celery reconnects or exits instead, so here a late task's message is
-    /// requeued, but only at its first delivery.
+    /// requeued, but only at its first delivery. `needs_broker` is true for a late task that came from the broker.
     fn tracer_failed(&self, state: &mut State, token: Token, arguments: &Map) {
         let Some(held) = state.requests.get_mut(token) else { return };
         if held.request.needs_broker() && self.main.pool_name() != "solo" {
@@ -154,7 +155,7 @@ impl CeleryPool {
         if arguments.get("stop").and_then(Value::as_str) == Some("handover") {
             return self.before_idle(settler.hand_over_soon(held));
         }
-        Revocation::Id.tell(&held.request.info, &self.parts.counters);
+        Revocation::Id.tell(&held.request.info, &self.parts.counters); // counts and logs the revoke
         self.before_idle(async move { settler.settle(held, Unfinished::Revoked(Revocation::Id)).await });
     }
 

@@ -30,8 +30,7 @@ pub(crate) struct HeldRequest {
     pub revoked_by: Option<i32>,
     /// It runs as a coroutine and was interrupted at this hard time limit, which is an int or a float as in the app.
     pub timed_out: Option<Box<Value>>,
-    /// Details for the field `celeriac` of its last event, such as its `growth` of memory and its `stack` at the hard
-    /// limit.
+    /// Details for the field `celeriac` of its last event, such as its memory `growth` and `stack` at the hard limit.
     pub findings: Map,
     /// The position of the log when the pool got it. The log is flushed up to there before a child gets the job, so
     /// that `Task ... received` precedes the child's lines.
@@ -67,6 +66,7 @@ impl Requests {
         self.load.subscribe()
     }
 
+    /// Gives a request a new token and a job, and clears what an earlier job of it may have left.
     pub(crate) fn insert(&mut self, mut held: HeldRequest) -> (Token, Job) {
         (held.is_started, held.findings) = (false, Map::new());
         let info = &held.request.info;
@@ -106,7 +106,6 @@ impl Requests {
         self.held.iter().find(|(_, held)| is_same(held)).map(|(token, _)| *token)
     }
 
-    /// Whether a request waits or runs.
     pub(crate) fn has_any(&self) -> bool {
         !self.held.is_empty()
     }

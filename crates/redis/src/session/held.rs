@@ -52,7 +52,6 @@ pub(super) struct Held {
     pub message: HeldMessage,
 }
 
-/// Where the message of a delivery is kept.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum HeldMessage {
     /// In a lease in Redis.
@@ -115,7 +114,6 @@ impl HeldDeliveries {
         }
     }
 
-    /// How many deliveries count towards the prefetch limit.
     fn counted(&self) -> usize {
         self.count.saturating_sub(self.exempt.values().sum())
     }
@@ -181,11 +179,11 @@ impl HeldDeliveries {
                 Settlement::Keep(tag) => self.settle_but_count(tag, pending),
                 Settlement::AckThrough(last) => {
                     for tag in self.delivered_through(last) {
-                        self.remove(tag, false, pending);
+                        self.remove(tag, /* is_requeued */ false, pending);
                     }
                 }
                 Settlement::Ack(tag) | Settlement::Reject(tag) => self.remove(tag, false, pending),
-                Settlement::Requeue(tag) => self.remove(tag, true, pending),
+                Settlement::Requeue(tag) => self.remove(tag, /* is_requeued */ true, pending),
             }
         }
         pending.requeued.sort_unstable();

@@ -148,7 +148,8 @@ impl PassedCountdowns {
         let distant = now + MARGIN + PER_RUN * u32::try_from(self.runs.len()).unwrap_or(u32::MAX);
         let (first, prefix) = (self.next_number, self.prefix());
         let lists: Vec<_> = queue.lists.iter().map(String::as_str).collect();
-        // All possible leases are recorded before the call, in case its answer is lost. Unused ones are removed below.
+        // `taken` lists the leases that the connection may hold. All possible ones go there before the call, in case
+        // its answer is lost. Unused ones are removed below.
         taken.add(self.session, first..first + RUN);
         let call = client.call_or_lose(&client.scripts.pass_countdowns, &lists, |call| {
             call.arg(owner).arg(&*queue.name).arg(&*queue.suffix).arg(&prefix);
@@ -179,7 +180,7 @@ impl PassedCountdowns {
         });
         call.await?;
         taken.remove(self.session, [numbers.clone()]);
-        // Redis does not notify a connection of its own changes.
+        // Redis does not notify a connection of its own changes, so this wakes the sessions of all lists (`None`).
         sessions.lists_changed(None);
         Ok(())
     }

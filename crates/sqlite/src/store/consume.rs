@@ -1,6 +1,7 @@
 //! Subscriptions, the length of queues, and deleting them. An *owner* is a connection, and `reap` removes the dead ones
 //! with all that they held. A *session* is one of its consumers. `visible = 1` means that nobody holds a message.
 //! Effects apply in memory after the commit; `Effect::Ready` has the sessions look at their queues again.
+//! `celeriac_message` and `celeriac_queue` have the data for which kombu's row of the same id has no columns.
 
 use celeriac_broker::{Error, Prefetch, QueueLoad, Subscription};
 use rusqlite::params;
@@ -57,8 +58,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// Deletes a queue with its messages and bindings. Other connections notice this when they fetch messages
-    /// next.
+    /// Deletes a queue with its messages and bindings. Other connections notice this at their next fetch.
     pub(crate) fn delete_queue(&mut self, id: i64) -> Result<(), TransactionError> {
         self.execute(
             "DELETE FROM celeriac_message WHERE id IN (SELECT id FROM kombu_message WHERE queue_id = ?1)",

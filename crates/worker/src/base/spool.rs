@@ -124,8 +124,7 @@ impl Spool {
         self.catch_up();
     }
 
-    /// Like [`write`](Self::write) for a *routine* text, one that each task may cause. A busy worker does not wait for
-    /// it.
+    /// Like [`write`](Self::write) for a *routine* text, one that each task may cause. A busy worker does not wait.
     pub fn write_routine(&'static self, destination: &Arc<impl Destination + 'static>, text: String) {
         self.add(destination, text);
         if lock(&self.state).second().count_routine() <= AWAITED {

@@ -66,7 +66,7 @@ impl Step for Heart {
 /// Sends heartbeats forever. None waits for the one before it, which the broker may never confirm. Heartbeats are
 /// skipped while the broker answers nothing at all, or while their exchange is not declared yet.
 async fn run(consumer: &Consumer, is_unheard_logged: &AtomicBool) {
-    // Only one heartbeat at a time waits for the declaration of the exchange. The others are skipped meanwhile.
+    // `prepare` declares the exchange. Only one heartbeat at a time waits for that, and the others are skipped.
     let preparing = &tokio::sync::Mutex::new(());
     let may_send = || async move {
         let Ok(_preparing) = preparing.try_lock() else { return false };
@@ -101,14 +101,14 @@ pub(crate) async fn send(consumer: &Consumer, input: Input) -> Option<Published>
 /// The heartbeat that is due, if any.
 async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
     let mut beat = consumer.cluster.heart().handle(input, load(consumer), consumer.steady())?;
-    // Workers that gossip on another exchange must not learn an address at which they cannot reach this one.
+    // Hides the node id, its address in gossip, from workers on another exchange, which cannot reach it.
     consumer.cluster.exchange.hide_node(&mut beat.fields);
     // The counts of held tasks are left out of the extra heartbeats that remote control asks for.
     if input != Input::Asked {
         held::add_to(&consumer.requests, &mut beat.fields);
     }
     if let Some(observer) = &consumer.observer {
-        observer.heartbeat().await;
+        observer.heartbeat().await; // the program's hook before each heartbeat
     }
     Some(beat)
 }

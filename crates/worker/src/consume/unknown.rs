@@ -75,6 +75,7 @@ impl UnknownTasks {
 
     /// Starts a task's pause. It fails the task instead if its wait is over, or too many wait.
     pub(super) fn hold(&mut self, mut task: Unknown, machine: &mut Tasks, receiver: &mut Receiver) {
+        // `has_waited` records the wait before this delivery, from which `left` computes the rest of the wait.
         task.has_waited(self.seen.note(task.info.fingerprint(), task.info.origin.redelivered));
         let is_full = self.pausing.len() >= self.consumer.settings.eta_task_limit || self.bytes > MAX_BYTES;
         if is_full || task.left().is_zero() {

@@ -85,7 +85,7 @@ fn prefetch_limit(consumer: &Consumer) -> u16 {
     match celery_count(consumer) {
         0 => 0,
         count if consumer.queues.fixed_prefetch().is_some() => count,
-        count => count.max(consumer.queues.prefetching().window),
+        count => count.max(consumer.queues.prefetching().window), // `window` is for tasks that can run
     }
 }
 

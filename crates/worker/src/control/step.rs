@@ -161,7 +161,7 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
 /// so encodes the answer.
 async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -> Option<(Request, bool)> {
     consumer.settings.control.hear(&delivery.message);
-    // The clock of events only ticks here: as in Celery, it is not adjusted to the client's.
+    // `hear` adjusts remote control's own logical clock to the client's. As in Celery, that of events only ticks.
     consumer.clock().forward();
     let (request, foreign) = match read_request(consumer, &delivery.message).await {
         Ok(read) => read,
@@ -225,7 +225,8 @@ fn has_expired(request: &Message) -> bool {
     expires.is_some_and(|expires| expires > 0.0 && now() > expires + MARGIN)
 }
 
-/// Whether this worker answers a `hello` that is addressed to all.
+/// Whether this worker answers a broadcast `hello`. Its arguments say whether the sender wants every worker's answer
+/// (`is_for_all`), and whether the watchers have answered it already (`watched`).
 fn answers_hello(consumer: &Consumer, arguments: &Map) -> bool {
     let settings = &consumer.settings;
     if !settings.gossip || settings.gossip_mode == GossipMode::Classic || is_for_all(arguments) {

@@ -48,10 +48,10 @@ pub(crate) struct Machine<T: Task> {
     link: Link,
     /// Estimates how many tasks can start soon.
     pace: Pace,
-    /// The number of the newest consumer. A ticket has that of its own, which tells its connection and session.
+    /// The number of the newest consumer. A ticket has that of its own: below a `first_consumer`, the ticket is from
+    /// an earlier connection (`Link`) or session (`Channel`).
     last_consumer: u32,
-    /// Keeps the order of tasks with equal keys. It starts in the middle, which leaves lower numbers for tasks that go
-    /// first.
+    /// Keeps the order of tasks with equal keys. It starts in the middle, so tasks that go first can get lower numbers.
     serial: u64,
     random: u64,
     /// When the executor has last got or ended a task.
@@ -278,6 +278,7 @@ impl<T: Task> Machine<T> {
     /// Whether the [`Report`] of a task's settlement or end calls for a step at once. The next delivery is soon enough
     /// only while many short tasks flow, and no waiting task or limit depends on the exact number of free slots.
     pub(crate) fn awaits_reports(&self) -> bool {
+        // `pace.ahead()` is the number of tasks that can start soon. It is high only while tasks are short.
         self.pace.ahead() < 2 * self.facts.slots
             // These two limit the waiting tasks: `worker_disable_prefetch`, and the cap of some pools.
             || self.rules.is_disabled
@@ -287,8 +288,7 @@ impl<T: Task> Machine<T> {
             || self.session.total() + self.stored.total() > self.session.with_executor()
     }
 
-    /// Moves a task to another state, and updates the counts. All changes before the executor has the task go through
-    /// here.
+    /// Moves a task to another state, and updates the counts. All changes before the executor has the task use this.
     pub(crate) fn shift(&mut self, task: &mut T, state: State) {
         let before = *task.ticket();
         task.ticket_mut().state = state;

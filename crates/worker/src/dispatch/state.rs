@@ -78,7 +78,7 @@ pub(crate) struct Ticket {
     pub runs_alone: bool,
     /// Whether it fails if this worker dies too.
     pub is_last_attempt: bool,
-    /// Whether its body exceeds `MAX_LIGHT_BODY`.
+    /// Whether its body exceeds `MAX_LIGHT_BODY`. Adaptive delivery then prefetches as Celery does for a while.
     pub is_large: bool,
     pub can_expire: bool,
     /// Its priority in its queue, lowest first.

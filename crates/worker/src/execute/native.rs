@@ -93,7 +93,7 @@ impl Executor for NativeExecutor {
             runners.push(threads.spawn(runner(self.shared.clone(), self.tracer.clone(), cancelled)));
         }
         drop(runners);
-        self.shared.queue.rouse();
+        self.shared.queue.rouse(); // has each idle runner check whether it is surplus
     }
 
     fn submit(&self, request: Box<Request>) {
@@ -190,7 +190,7 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
     let is_adaptive = tracer.app.policy.is_adaptive;
     while let Some((mut request, counted)) = queue.pop(|| shared.is_surplus()).await {
         if is_adaptive {
-            ack_batch(&mut request, queue, tracer.pid).await;
+            ack_batch(&mut request, queue, tracer.pid).await; // acknowledges very short early tasks together
         }
         let info = request.info.clone();
         let pace = &info.task.task.pace;
@@ -213,6 +213,7 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         if aftermath.has_left {
             tracer.outbox.vacated.notify_one();
         }
+        // A blocking task's thread runs on after its end. The slot waits while there are too many such threads.
         if let Some(thread) = aftermath.thread {
             shared.overruns.make_room(thread, || info.label()).await;
         }

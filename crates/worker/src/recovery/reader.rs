@@ -104,14 +104,14 @@ impl Turn<'_> {
                             Event::Lost(error) => return Err(error),
                         }
                     }
+                    // Workers wait to learn whether a redelivered task runs elsewhere, and answers need a tick.
                     if self.judge.has_questions() {
                         self.send_tick();
                     }
                 }
                 Some(Ok((id, is_done))) = self.verdicts.join_next() => {
                     self.judge.judged(&id, is_done, Instant::now());
-                    // Only a few verdicts run at once. The next ones need a tick soon, before their shared search is
-                    // too old.
+                    // Few verdicts run at once. The next ones need a tick before their shared search is too old.
                     if self.verdicts.is_empty() {
                         self.send_tick();
                     }
@@ -137,6 +137,7 @@ impl Turn<'_> {
         match entry {
             Ok(Entry::Record(record)) => return self.record(tag, *record),
             Ok(Entry::Starts { worker, heartbeat, records, redelivered }) => {
+                // These early calls run again on `worker`, so other workers' records of them need no verdict.
                 self.judge.redelivered(&worker, &redelivered);
                 // The heartbeat and each record are pieces. One more stands for the entry itself, and is settled below.
                 self.pieces.insert(tag, 1 + usize::from(heartbeat.is_some()) + records.len());
@@ -148,6 +149,7 @@ impl Turn<'_> {
                 self.tick = None;
                 self.judge.ticked(self.heard).into_iter().for_each(|decision| self.carry_out(decision));
             }
+            // An outdated tick is of no use, and answers and cases belong in other queues.
             Ok(Entry::Tick(_) | Entry::Answer { .. } | Entry::Case(_)) => {}
             Err(error) => self.complain(&error),
         }
@@ -185,7 +187,7 @@ impl Turn<'_> {
             let Ok(Some((refused, error))) = sent else { continue };
             self.tick.take_if(|(id, _)| *id == refused);
             if matches!(error, Error::NotAccepted(_)) {
-                self.judge.tick_refused();
+                self.judge.tick_refused(); // the broker may have refused a worker's heartbeat too
             }
         }
     }

@@ -54,7 +54,7 @@ pub struct Consumer {
     pub(crate) unrun: Arc<Unrun>,
     /// Keeps failed tasks for an operator. `None` if neither broker can store them.
     pub(crate) keeper: Option<Arc<Keeper>>,
-    pub(crate) installed: InstalledCelery,
+    pub(crate) installed: InstalledCelery, // facts about the Celery version of a Python app
     /// The queues that [`declare_task_queues`](Self::declare_task_queues) has not found, with the broker's answers.
     pub(crate) missing_queues: Mutex<Vec<(String, Error)>>,
     pub(crate) producer: Arc<Producer>,
@@ -65,7 +65,7 @@ pub struct Consumer {
     /// Set if it has a limit store.
     pub(crate) limiter: Option<Arc<Limiter>>,
     pub(crate) events: Arc<Dispatcher>,
-    pub(crate) observer: Option<Arc<dyn Observer>>,
+    pub(crate) observer: Option<Arc<dyn Observer>>, // the program's hooks, as before each heartbeat
     pub(crate) counters: Arc<Counters>,
     /// Only while metrics are served.
     pub(crate) metrics: Option<Arc<TaskMetrics>>,
@@ -144,7 +144,7 @@ impl Consumer {
     }
 
     /// Why a resumable task should stop at its current checkpoint: `handover` or `revoked`. `None` lets it go on. `ran`
-    /// is the time for which it has run.
+    /// is the time for which it has run, and `has_progress` says that this run has stored a checkpoint.
     #[doc(hidden)]
     pub fn at_checkpoint(
         &self,

@@ -67,6 +67,7 @@ impl Assembly {
         let rows = (parts.transport.quirks().flags_revoked)
             .then(|| Rows::start(parts.producer.publisher().clone(), settings.revoke_expires));
         let requests = HeldRequests::new(acknowledged);
+        // `lasting`: a revoke does not expire while its task is held, nor at all for a random id if revokes are kept.
         let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64())
             .lasting(requests.clone(), app.policy.keeps_revokes);
         let test_time = parts.producer.is_for_tests().then(|| parts.producer.now());
@@ -186,7 +187,7 @@ impl Assembly {
         }
         let Settings { events, task_events, heartbeat, enable_remote_control, mingle, gossip, .. } =
             &mut parts.settings;
-        *events = events.clone().suited(transport.capabilities());
+        *events = events.clone().suited(transport.capabilities()); // chooses a topic or fanout exchange
         if transport.supports(StandardFeature::Broadcast) {
             return;
         }
@@ -203,6 +204,7 @@ impl Assembly {
     /// Starts the program's executor or the one for native tasks.
     fn pool(&mut self, parts: &mut Parts, context: ExecutorContext, handovers: &Arc<Handovers>) -> Pool {
         let (is_native, outbox) = (self.executor.is_none(), context.outbox.clone());
+        // Whether the prefetch count follows the durations of tasks. A program's own executor says that itself.
         let by_time = parts.prefetches_by_time && is_native;
         let HostedExecutor { executor, backend } = match self.executor.take() {
             Some(create) => create(context),

@@ -86,6 +86,7 @@ class Pager(ABC):
         A new row has a greater id wherever it sorts. With other keys, it is noticed only if it sorts last. A first term
         that can change gets no end, because an old row could move beyond it.
         """
+        # The places of the id, without further columns that may be NULL. One with other values than integers becomes 0.
         own = [at for at in self.unique if at == self.unique[0] or not self.may_be_null(self.terms[at].expression)]
         places = {at if set(map(type, self.values_at(at, self.keys))) == {int} else 0 for at in own}
         if 0 not in self.unique and not self.is_creation_time(self.terms[0].expression):
@@ -97,7 +98,7 @@ class Pager(ABC):
         """The last value of the order's first term, or the greatest of an id in another place."""
         (expression, is_descending, _), keys = self.terms[place], self.keys
         if self.has_more:
-            backwards = Term(expression, place > 0 or not is_descending)
+            backwards = Term(expression, place > 0 or not is_descending)  # an id: greatest first; term 0: reversed
             keys = self.read([self.compare(expression, "IS NOT NULL", None)], 1, order=[backwards])[1]
         values = self.values_at(place, keys)
         return (max(values) if place else values[-1]) if values else None

@@ -105,7 +105,6 @@ impl View {
         None
     }
 
-    /// Handles a key while a rate limit is typed.
     fn type_key(&mut self, code: KeyCode) -> Option<Action> {
         match (code, &mut self.input) {
             (KeyCode::Char(char), Some(input)) if input.len() < MAX_INPUT => input.push(char),

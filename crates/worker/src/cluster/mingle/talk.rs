@@ -116,7 +116,7 @@ impl<'a> Talk<'a> {
         Ok(())
     }
 
-    /// Tells the other starting workers that this one is a greeter.
+    /// Tells the other starting workers that this one is a greeter. `Key::Change` reaches all workers.
     pub(super) async fn announce_greeting(&mut self) -> Result<(), Obstacle> {
         self.channel.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
     }
@@ -147,6 +147,7 @@ impl<'a> Talk<'a> {
                 None => return Ok(None),
             };
             if let Some(timeout) = new_timeout {
+                // `stretch` adds the time that the broker took to open the queue, so a slow broker gets longer.
                 let next = Instant::now() + self.timeouts.stretch(timeout);
                 // The caller asks an overdue leader again at the deadline, so its backoff must not shrink.
                 deadline = if self.phase.is_overdue() { deadline.max(next) } else { next };

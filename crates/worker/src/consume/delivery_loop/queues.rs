@@ -1,6 +1,7 @@
 //! Keeps the delivery loop subscribed: at its start, after changes by remote control, when the broker cancels a
 //! consumer, and when a session is *full*: it has so many unsettled deliveries that RabbitMQ gets slow. It also has the
 //! watchdog check queues that deliver nothing. `sharing` says whether a session's queues share one prefetch limit.
+//! A session has `credit` if the broker pushes messages to each consumer up to a limit of its own, as RabbitMQ does.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ impl DeliveryLoop {
         }
         let limit = self.begin_session(&queues);
         self.keep_consumers(&*self.session).await;
-        // Where the queues share the limit, the first one would use all of it, ahead of more urgent tasks in the others.
+        // With `Exact`, the queues share the limit. The first would use all of it, ahead of urgent tasks in the others.
         let waits_for_all = rules.broker == Broker::Exact && queues.len() > 1;
         self.apply_limit(if waits_for_all { Prefetch::Nothing } else { limit }).await?;
         for queue in &queues {
@@ -69,8 +70,7 @@ impl DeliveryLoop {
         self.dispatcher.machine.opening(&rules)
     }
 
-    /// Tells RabbitMQ's transport not to replace consumers when the session's limit changes. The machine decides that
-    /// itself.
+    /// Tells RabbitMQ's transport not to replace consumers when the session's limit changes: the machine decides that.
     fn keep_consumers<'a>(&self, session: &'a dyn Session) -> impl Future + use<'a> {
         let shares = self.open.sharing != SharedPrefetch::No;
         OptionFuture::from(session.credit().map(|credit| credit.keep_consumers(shares)))
@@ -87,6 +87,7 @@ impl DeliveryLoop {
         self.session.set_prefetch(limit).await
     }
 
+    /// Tells the machine of a new consumer. A queue that was subscribed before keeps its id.
     pub(super) fn subscribed(&mut self, queue: &TaskQueue) {
         self.open.last_queue += 1;
         let id = self.open.queues.get(queue.name()).map_or(self.open.last_queue, |(id, _)| *id);
@@ -114,7 +115,6 @@ impl DeliveryLoop {
         Ok(())
     }
 
-    /// Applies a change by remote control.
     pub(super) async fn change(&mut self, change: Change, inbox: &mut Inbox) -> Result<(), Error> {
         match change {
             Change::AddQueue(queue) => {
@@ -150,6 +150,7 @@ impl DeliveryLoop {
     pub(super) fn is_session_full(&self) -> bool {
         let sharing = self.dispatcher.machine.sharing();
         let may_strand = |queue: &TaskQueue| self.types.rules(queue, sharing).may_strand;
+        // `counts_by_queue` is true for RabbitMQ, whose prefetch limit applies to each queue.
         self.session.counts_by_queue()
             && self.acks.held() >= sessions::MAX_UNSETTLED
             && !self.consumer.queues.lock().iter().any(may_strand)
@@ -197,8 +198,7 @@ impl DeliveryLoop {
                 rescue.keep(request);
             }
         }
-        // Unless the queue is gone, it may deliver the waiting tasks again, also if its node is down now. So they go
-        // back.
+        // Unless the queue is gone, it may redeliver the waiting tasks, also if its node is down now. So they go back.
         if length.is_ok() || !was_deleted {
             // A task that still runs forces a reconnect: only then is its second delivery recognized as such.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
@@ -222,7 +222,7 @@ impl DeliveryLoop {
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
-        // Some brokers deliver nothing more to a worker that holds 65,535 countdowns, which is no stall.
+        // A broker that does not exempt countdowns from its limit, or caps them, stops at 65,535. That is no stall.
         let limits_countdowns =
             !machine.facts.exempts || self.consumer.broker.transport.quirks().limits_countdowns;
         let is_full = limits_countdowns && scheduled >= usize::from(u16::MAX);

@@ -130,7 +130,7 @@ impl Step for KeepRevokes {
 }
 
 /// Reads the kept revokes, and then drops `has_read`. It stores and folds from the start, because on RabbitMQ this worker
-/// may have to answer its own question.
+/// may have to answer its own question. If the read fails for good, it gives all that up, unless `is_asked_for`.
 async fn read_and_keep(consumer: Arc<Consumer>, keeper: Arc<Keeper>, has_read: oneshot::Sender<()>) {
     let (consumer, keeper) = (&*consumer, &*keeper);
     let mut keeping =
@@ -212,6 +212,7 @@ async fn keep_folding(consumer: &Consumer, keeper: &Keeper) {
         };
         tokio::select! {
             () = keeper.needs_reader.notified() => match inbox::take_turn(consumer, keeper).await {
+                // The waiting `inbox::ask` gets the reason why no answer will come.
                 Err(error) if !is_outage(&error) => _ = keeper.answers.send_replace(Some(error)),
                 // Without an answer, the worker asks again.
                 Err(Error::Connect { .. }) => keeper.read_stalled.notify_waiters(),
@@ -250,8 +251,7 @@ where
     }
 }
 
-/// Whether an error will pass. A refused message does not count, because its cause, such as a policy, may last for
-/// good.
+/// Whether an error will pass. A refused message does not count, because its cause, such as a policy, may last.
 fn is_outage(error: &Error) -> bool {
     error.is_recoverable() && !matches!(error, Error::NotAccepted(_))
 }

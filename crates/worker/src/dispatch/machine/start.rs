@@ -7,7 +7,8 @@
 //!
 //! Short tasks may go *ahead*: the executor gets them before a slot is free. A task that is suspected of killing
 //! workers runs *alone*, with no other beside it. The limit store and the queues take *turns* at free slots.
-//! `interface.rs` explains the fields of `facts`, and `machine.rs` those of `waiting` and `link`.
+//! `facts.has_claim`: the broker has lately confirmed that the deliveries are this worker's. `facts.is_held_back`: too
+//! many results and messages wait for their servers. `machine.rs` explains the fields of `waiting` and `link`.
 
 use std::time::Duration;
 
@@ -68,6 +69,7 @@ impl<T: Task> Machine<T> {
             return 0;
         }
         let before = if self.owes_queues() { self.waiting.line.len() + self.waiting.due.len() } else { 0 };
+        // `stored_turns` counts the tasks of the store that their rate limit is about to let start.
         let promised = self.waiting.admitted.len() + self.stored_turns();
         self.free().saturating_sub(before + promised + usize::from(self.is_held_up()))
     }
@@ -116,7 +118,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Makes a task the one that the judge is asked about, or sets it aside while another is. `is_first` says that no
-    /// question about it was asked yet, and `is_new` that it was not set aside before.
+    /// question about it was asked. Only if it `is_new` (never set aside), it moves `asked_until` and holds others up.
     fn check(&mut self, mut task: T, is_first: bool, is_new: bool) {
         let now = self.facts.now;
         self.asked_until = self.asked_until.max(now) + QUESTION * is_new.into();
