@@ -57,6 +57,7 @@ impl Value {
         match self {
             Value::Null | Value::Bool(false) | Value::Int(0) => false,
             Value::Float(number) => *number != 0.0,
+            Value::Decimal(text) => text.parse() != Ok(0.0),
             Value::String(text) => !text.is_empty(),
             Value::Bytes(bytes) => !bytes.is_empty(),
             Value::List(items) => !items.is_empty(),
