@@ -71,8 +71,8 @@ pub trait Session: Send + Sync {
         0
     }
 
-    /// Whether [`settle`](Self::settle) only writes, and awaits no answer of the broker. A task that must be
-    /// acknowledged before it starts can then afford to wait until that call returns.
+    /// Whether a task that must be acknowledged before it starts waits until [`settle`](Self::settle) returns. True if
+    /// that call needs no round trip, and also, despite the name, if it may not write at once, as on PostgreSQL.
     #[doc(hidden)]
     fn settles_without_round_trip(&self) -> bool {
         false

@@ -1,7 +1,8 @@
 """Keeps `RETRY` from replacing the outcome of the retry, which is sent first and so may end first.
 
 `can_replace` in `crates/results/src/store.rs` has that rule for tasks in Rust. `ending.current()` is the running
-task's record: `holds()` is `celeriac_hold_results`, and `retry_due` is its retry's ETA, or infinite until one is sent.
+task's record, and `retry_due` is its retry's ETA, or infinite until one is sent. If `holds()`, the setting
+`celeriac_hold_results`, is off, `retry_due` stays infinite, so this guard does nothing.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ def note_sent(task_id: Any, eta: Any) -> None:
 
 
 def may_be_outdated(state: Any) -> bool:
-    """Whether this is a `RETRY` whose retry is due, and may have ended. Until then, an outcome is an older call's."""
+    """Whether this is a `RETRY` whose retry is due, so that another worker may have stored the retry's outcome.
+
+    Any other outcome may be replaced: an older call's, before the retry is due, or this run's own (`has_outcome`).
+    """
     end = ending.current()
     return bool(state == states.RETRY and end and not end.has_outcome and end.retry_due <= time.time() + SKEW)
 
@@ -52,13 +56,16 @@ def install(backend: Any) -> None:
 
 
 def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
-    """Stores `RETRY` by `call`, unless an outcome is stored. The last check is not atomic, unlike that of `install`."""
+    """Stores `RETRY` by `call`, unless an outcome is stored. The last check is not atomic, unlike that of `install`.
+
+    `store_state` in `backend.py` calls this for every kind of backend, if the state `may_be_outdated`.
+    """
     if connection := reachability.django_connection(backend):  # the backend is django-celery-results
         with sys.modules["django.db.transaction"].atomic(using=connection.alias):
             rows = backend.TaskModel._default_manager.filter(task_id=task_id)
             rows.update(task_id=task_id)  # changes nothing, but locks the row
             return None if rows.filter(status__in=states.READY_STATES).exists() else call()
-    with suppress(ValueError):  # a task has stored a failure that is no exception
+    with suppress(ValueError):  # `get_state` cannot decode a stored failure that is no exception; `RETRY` replaces it
         # With `rpc://`, nobody can read the state, and a late `RETRY` would replace the outcome at the caller.
         if not reachability.can_be_asked(backend) or backend.get_state(task_id) in states.READY_STATES:
             return None

@@ -20,7 +20,7 @@ from .consumer_steps import ConsumerSteps
 
 
 class Phases:
-    """Has a method for each phase. A phase that comes twice has no effect the second time."""
+    """Has a method for each phase. `start`, `close` and `stop` have no effect the second time."""
 
     def __init__(self, worker: Any) -> None:
         self.worker = worker
@@ -78,7 +78,7 @@ class Phases:
         if self.blueprint.state != bootsteps.CLOSE:
             return
         for step in reversed(self.worker.steps):
-            # A cold shutdown calls `terminate` if the step or its `obj` has one. Otherwise `stop` gets to clean up.
+            # A cold shutdown calls `terminate` if the step overrides it or has an `obj`. Otherwise it calls `stop`.
             method = "terminate" if cold and (overrides(step, "terminate") or getattr(step, "obj", None)) else "stop"
             try:
                 getattr(step, method)(self.worker)

@@ -12,7 +12,7 @@ use crate::ledger::{Leave, Note};
 use crate::revocation::Stamp;
 use crate::{Binding, Error, Exchange, ExchangeKind, Queue, SharedPrefetch};
 
-/// The error of a broker without [`Notes`].
+/// The error of a broker without [`Notes`]. It reads "the broker's transport cannot keep revokes".
 pub const NO_NOTES: Error = Error::Unsupported { transport: "broker's", what: "keep revokes" };
 /// The error of a broker without [`Labels`].
 pub const NO_LABELS: Error = Error::Unsupported { transport: "broker's", what: "keep a label" };
@@ -49,14 +49,16 @@ pub trait Amqp: Send + Sync {
     /// Lets the exchange `to` get all messages of the fanout `from`.
     async fn bind_exchange(&self, from: &str, to: &str) -> Result<(), Error>;
 
-    /// Stops delayed messages with the keys of these bindings from reaching their exchanges, where they would duplicate
-    /// tasks. Call it after [`declare_delayed`](crate::Connection::declare_delayed).
+    /// Stops delayed messages with the keys of these bindings from reaching their exchanges. Keys match by pattern,
+    /// so a fanout exchange may also get the delayed tasks of another queue, which then run twice. Call it after
+    /// [`declare_delayed`](crate::Connection::declare_delayed).
     async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error>;
 
     /// Whether the broker can apply one prefetch count to all consumers of a channel together.
     fn shares_prefetch(&self) -> SharedPrefetch;
 
-    /// Whether the broker promises that a new prefetch count leaves the running consumers as they are.
+    /// Whether the broker promises that a new prefetch count leaves the running consumers as they are. If not, the new
+    /// count may apply to them too, so the worker cannot give each consumer a count of its own.
     fn keeps_consumer_limits(&self) -> bool;
 
     /// Whether a queue that is declared without a type is a classic one. Its virtual host may have another default.
@@ -66,7 +68,7 @@ pub trait Amqp: Send + Sync {
 /// The notes at ledgers, on a broker whose ledgers anybody can [read](crate::Connection::peek).
 #[async_trait]
 pub trait Notes: Send + Sync {
-    /// Leaves a note at a ledger, whoever holds it.
+    /// Leaves a note at a ledger, whoever holds it. `when` says: always, or only if the ledger's notes are in use.
     async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error>;
 
     /// The notes of a ledger, oldest first.
@@ -79,13 +81,15 @@ pub trait Notes: Send + Sync {
 /// Detects that a restart or a failover has rolled a broker back, so that it may have lost confirmed messages.
 #[async_trait]
 pub trait Marks: Send + Sync {
-    /// Leaves a token that a restart of the broker erases, and returns it.
+    /// Leaves a token that a restart of the broker erases, and returns it. `None` is for a broker that has no
+    /// token to give. Redis and PostgreSQL always have one.
     async fn mark(&self) -> Result<Option<String>, Error>;
 
     /// Whether the broker still has a [`mark`](Self::mark).
     async fn has_mark(&self, mark: &str) -> Result<bool, Error>;
 
     /// Stores a counter under this name for a day, and returns its previous value. An outdated value shows a rollback.
+    /// This counter has nothing to do with [`Stamp`], a task's stamped header.
     async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error>;
 }
 

@@ -31,7 +31,8 @@ pub fn run(words: &[String], _at: usize) -> Result<ExitCode, Stop> {
         println!("celeriac {}", crate::version::VERSION);
         return Ok(ExitCode::SUCCESS);
     }
-    system::check()?;
+    system::check()?; // fails without `/proc`, `memfd_create` or `socketpair`
+    // As process 1 of a container, this runs the worker in a child, forwards signals and reaps orphans until it ends.
     if let Some(code) = init::run()? {
         return Ok(code);
     }

@@ -22,7 +22,8 @@ pub struct Roster {
     digest: u64,
     /// The number of members that do not listen to the cluster's exchange.
     classic: usize,
-    /// The last departures, oldest first, each with the version that it led to.
+    /// The last departures, oldest first, each with the version that it led to. A worker that gets them in a snapshot
+    /// compares that with its own version, to tell which it has seen already (`report_absent` in `members.rs`).
     departures: VecDeque<(u64, Departure)>,
 }
 
@@ -73,8 +74,8 @@ impl Roster {
         self.iter().find(|member| member.node == Some(node)).map(|member| member.hostname.clone())
     }
 
-    /// The number of possible watchers before this member, not counting `without`, or of all if it is no member. This
-    /// orders the workers that may replace a silent leader.
+    /// The number of possible watchers before this member, or of all if it is no member. This orders the workers that
+    /// may replace a silent leader. `without` is that leader, which is not counted.
     pub(super) fn rank(&self, hostname: &str, without: Option<NodeId>) -> usize {
         let can_watch = |member: &&Arc<Member>| member.node.is_some() && member.node != without;
         self.iter().take_while(|member| &*member.hostname != hostname).filter(can_watch).count()
@@ -139,8 +140,8 @@ impl Roster {
         snapshot.members.iter().for_each(|member| self.insert(member.clone()));
     }
 
-    /// Sets the version of an unchanged roster in a new term. The departures happened in older terms: they
-    /// count as no later than this version.
+    /// Sets the version of an unchanged roster in a new term. Versions begin anew in each term, so those of the
+    /// departures are clamped. Otherwise old departures would look newer than the roster, and so unseen.
     pub(super) fn set_version(&mut self, version: u64) {
         self.version = version;
         self.departures.iter_mut().for_each(|(reached, _)| *reached = version.min(*reached));
@@ -149,6 +150,7 @@ impl Roster {
     fn insert(&mut self, member: Arc<Member>) {
         self.digest = self.digest.wrapping_add(member_hash(&member));
         self.classic += usize::from(member.node.is_none());
+        // The digest omits the numbers, so a roster that counts as equal to a new leader's may be numbered differently.
         // If another member has this number, that one moves to the end of the order, so that it is not hidden.
         if let Some(other) = self.order.insert(member.number, member.hostname.clone()) {
             let number = self.next_number();

@@ -126,8 +126,8 @@ impl Session for PostgresSession {
         self.settle_with(settlements, None).await
     }
 
-    /// True makes a task that needs its acknowledgement sent wait until `settle` returns. That is needed here, as
-    /// a settlement is not written at once while a poll is under way.
+    /// True although `settle` awaits the server: a settlement is not written while a poll is under way, so a task that
+    /// needs its acknowledgement sent must wait until `settle` returns.
     fn settles_without_round_trip(&self) -> bool {
         true
     }

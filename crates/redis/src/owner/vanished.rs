@@ -1,7 +1,7 @@
 //! Tells a worker that connects again which of its leases Redis has lost with its data, so that it runs those tasks from memory.
 //!
-//! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So a missing
-//! lease counts as lost only if all of this holds:
+//! A lease is also gone when somebody has requeued its message, or when Redis is restored from a snapshot older than
+//! the fetch. So a missing lease counts as lost only if all of this holds:
 //!
 //! - The address is the same. Another one may be another server.
 //! - The *epoch* has changed: a random value that the first worker leaves. It has no lifetime, so the policies `volatile-*`
@@ -40,8 +40,10 @@ pub(super) async fn note_reaping(client: &RedisClient, owner: &str) {
 /// Sends the worker the tags of a lost session's vanished leases, if it has asked for them. Call it before the leases
 /// are requeued. After an error, another call begins anew.
 pub(super) async fn report(connection: &ConnectionState, session: &LostSession) -> Result<(), Error> {
+    // `question` is the worker's request: the tags to look up, and a channel for the answer. It is answered once.
     let tags = lock(&session.question).as_ref().map(|question| question.tags.clone());
-    // A lease's name is a prefix of the form `owner.session.`, and then the delivery's tag.
+    // A lease's name is a prefix of the form `owner.session.`, and then the delivery's tag. Each connection that takes
+    // the leases over adds a prefix, but renames them only after this answer. So all still have the first prefix.
     let (Some(tags), Some(prefix)) = (tags, session.prefixes.first()) else { return Ok(()) };
     let (client, mut vanished) = (&connection.client, Vec::new());
     for batch in tags.chunks(BATCH) {

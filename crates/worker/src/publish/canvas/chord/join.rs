@@ -46,7 +46,8 @@ pub(super) async fn join(
     let absent = Saved::ids(&saved).into_iter().filter(|id| !parts.contains_key(*id));
     let absent: Vec<_> = absent.map(str::to_owned).collect();
     if !absent.is_empty() {
-        // The structure may name tasks that were not counted as parts. Their results come from the store.
+        // The structure may name tasks that `parts` lacks, such as one whose result `unlock.rs` could not read. Their
+        // results come from the store. `within_budget` yields once tokio's budget of operations per poll is spent.
         let wait = try_join_all(absent.iter().map(|id| within_budget(store.wait(id))));
         let found = tokio::time::timeout(timeout, wait).await;
         let found = found.map_err(|_| "Join error: TimeoutError('The operation timed out.')".to_owned())?;
