@@ -86,3 +86,9 @@ fn depth_and_length_are_limited() {
     let many = args(&vec![Value::from("0123456789"); 1 << 20]);
     assert!(many.len() < MAX_LENGTH + 20 && many.ends_with(", ...)"), "{many}");
 }
+
+#[test]
+fn a_decimal_is_true_unless_it_is_zero() {
+    let truths = ["0", "-0.00", "0E-7", "0.01", "NaN"].map(|text| Value::Decimal(text.into()).is_true());
+    assert_eq!(truths, [false, false, false, true, true]);
+}

@@ -100,9 +100,3 @@ pub fn same_map(left: &Map, right: &Map) -> bool {
     left.len() == right.len()
         && left.iter().all(|(key, value)| right.get(key).is_some_and(|theirs| same(value, theirs)))
 }
-
-#[test]
-fn a_decimal_is_true_unless_it_is_zero() {
-    let truths = ["0", "-0.00", "0E-7", "0.01", "NaN"].map(|text| Value::Decimal(text.into()).is_true());
-    assert_eq!(truths, [false, false, false, true, true]);
-}
