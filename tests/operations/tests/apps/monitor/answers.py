@@ -259,8 +259,9 @@ def canary():
     new = worker("new@h")
     for call in [report.apply_async(["weekly"], queue="reports") for _ in range(60)]:
         call.get(DEADLINE)
-    found = until(passes)
-    assert (found["queues"], found["old"]["workers"]) == (["celery"], 1), found
+    # The worker of the other queue counts until the monitor has learned its queues.
+    found = until(lambda: (found := passes()) and found["old"]["workers"] == 1 and found)
+    assert found["queues"] == ["celery"], found
     assert 0 < found["possible_rise"] <= 0.1
 
     app.control.cancel_consumer("celery", destination=["new@h"], reply=True, timeout=DEADLINE)
