@@ -19,6 +19,8 @@ use crate::request::{RequestInfo, Stage};
 use crate::shared::Consumer;
 use crate::shared::lifecycle::State;
 
+/// A connection that has ended says so within this time.
+const CLOSED_WITHIN: Duration = Duration::from_millis(100);
 /// How long the result store may take to store the last revoked or lost tasks.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a warm shutdown waits for each batch of revoked tasks. A busy store takes seconds for one, but Docker
@@ -252,7 +254,8 @@ async fn drain_and_stop(
 /// Ends the early tasks whose writes a shutdown is about to give up.
 async fn end_stuck_tasks(consumer: &Consumer) {
     // Without a connection, no other worker learns of these tasks. So their sends fail here, as they would in Celery.
-    if !consumer.broker.current().is_ok_and(|connection| connection.closed().now_or_never().is_none()) {
+    let closed = async { Some(consumer.broker.current().ok()?.closed().await) };
+    if tokio::time::timeout(CLOSED_WITHIN, closed).await.is_ok() {
         let ids = early_tasks(consumer).map(|info| info.headers.id.clone());
         consumer.pool.outbox.fail_messages(ids.collect()).await;
     }
