@@ -207,7 +207,8 @@ impl Resources {
             name: self.path(&binding.queue),
             topic: options.topic_path(&binding.exchange),
             ack_deadline_seconds: options.ack_deadline.as_secs() as i32,
-            message_retention_duration: Some(if expires { self.retention(kind) } else { RETENTION.1 }.into()),
+            // The default of 7 days is the most that the emulator takes.
+            message_retention_duration: expires.then(|| self.retention(kind).into()),
             expiration_policy: Some(ExpirationPolicy { ttl: expires.then(|| options.expiration.into()) }),
             filter,
             dead_letter_policy: None,
