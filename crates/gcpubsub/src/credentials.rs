@@ -2,12 +2,10 @@
 
 use std::env;
 use std::error::Error;
-use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 use celeriac_broker::lock::lock;
-use futures_util::FutureExt;
 use google_cloud_auth::credentials::{
     CacheableResource, Credentials as Tokens, external_account, impersonated, mds, service_account,
     user_account,
@@ -85,11 +83,9 @@ impl Credentials {
             Some(tokens) => tokens.clone(),
             empty => empty.insert(self.source.load().map_err(|error| causes(&*error))?).clone(),
         };
-        // Google's crate panics on a system without certificate authorities.
-        match AssertUnwindSafe(limited(tokens.headers(Extensions::new()))).catch_unwind().await {
-            Ok(Ok(CacheableResource::New { data, .. })) => Ok(data),
-            Ok(Err(reason)) => Err(reason),
-            _ => Err("cannot request a token".to_owned()),
+        match limited(tokens.headers(Extensions::new())).await? {
+            CacheableResource::New { data, .. } => Ok(data),
+            CacheableResource::NotModified => Err("cannot request a token".to_owned()),
         }
     }
 

@@ -51,6 +51,7 @@ class Web(BaseHTTPRequestHandler):
     def do_CONNECT(self) -> None:
         sys.stdout.write(f"tunnel to {self.path} for {self.headers['Proxy-Authorization']}\n")
         self.send_response(200)
+        self.send_header("Metadata-Flavor", "Google")
         self.end_headers()
         with socket.create_connection(("127.0.0.1", port)) as service:
             other = {service: self.connection, self.connection: service}

@@ -219,7 +219,7 @@ fn a_file_of_authorities_replaces_those_of_the_system() {
         site.expect("", &variables, expected);
     }
     let no_authorities = "SSL_CERT_FILE=/dev/null SSL_CERT_DIR=login";
-    site.expect("&credentials_file=user.json", no_authorities, "user.json: cannot request a token");
+    site.expect("&credentials_file=user.json", no_authorities, "No CA certificates");
 }
 
 #[test]

@@ -96,7 +96,9 @@ fn celery_and_celeriac_share_a_queue() {
     assert_eq!(numbers, (0..104).collect::<Vec<_>>());
     ours.signal(Signal::TERM);
     assert!(ours.wait(DEADLINE).success(), "{}", ours.log());
-    assert!(failure(&site.hello("", "inspect ping")).contains("need a second broker (celeriac_control_url)"));
+    let ping = Process::start(&site.hello("", "inspect ping"));
+    assert_eq!(ping.wait(DEADLINE).code(), Some(69));
+    assert!(ping.log().contains("need a second broker (celeriac_control_url)"));
 }
 
 #[test]
@@ -138,7 +140,7 @@ fn check_counts_messages_and_neither_receives_nor_creates() {
 #[test]
 fn an_unknown_task_stays_in_its_queue_if_it_does_with_celery() {
     let outcomes = [Program::Celery, Program::Celeriac].map(|program| {
-        let site = OnSqs::new("options['visibility_timeout'] = 600; app.conf.celeriac_wait_for_unknown = 0");
+        let site = OnSqs::new("options['visibility_timeout'] = 600; conf.celeriac_wait_for_unknown = 0");
         let worker = site.worker(program, "old@h");
         site.project.in_app("app.send_task('tasks.new'); add.delay(1, 2)");
         worker.wait_for_line("unregistered task", DEADLINE);
