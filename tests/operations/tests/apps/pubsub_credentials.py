@@ -51,7 +51,6 @@ class Web(BaseHTTPRequestHandler):
     def do_CONNECT(self) -> None:
         sys.stdout.write(f"tunnel to {self.path} for {self.headers['Proxy-Authorization']}\n")
         self.send_response(200)
-        self.send_header("Metadata-Flavor", "Google")
         self.end_headers()
         with socket.create_connection(("127.0.0.1", port)) as service:
             other = {service: self.connection, self.connection: service}
@@ -69,6 +68,7 @@ class Web(BaseHTTPRequestHandler):
 
     def answer(self, status: int, body: dict[str, Any]) -> None:
         self.send_response(status)
+        self.send_header("Metadata-Flavor", "Google")
         self.send_header("Content-Type", "application/json")
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
