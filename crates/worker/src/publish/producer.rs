@@ -11,7 +11,6 @@ use celeriac_broker::{Address, Error, PublisherConnection, QueueKind, Topology, 
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
 use chrono::{DateTime, Utc};
 
-use self::message::Sender;
 use super::call::{Call, CallOptions};
 use super::delay::Delays;
 use super::priorities::IgnoredPriorities;
@@ -35,6 +34,14 @@ pub struct Producer {
     testing: Option<Testing>,
     /// Set for a Rust program. A Python app gets no warning that Celery does not give.
     ignored_priorities: Option<IgnoredPriorities>,
+}
+
+#[derive(PartialEq)]
+enum Sender {
+    Caller,
+    /// Nobody waits for the results of periodic calls. They would pile up in a queue without workers, so the broker may
+    /// drop them when they expire.
+    Scheduler,
 }
 
 impl Producer {

@@ -5,19 +5,11 @@ use celeriac_broker::{Address, Queue};
 use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{Embed, TaskMessage};
 
-use super::{Producer, expiration};
+use super::{Producer, Sender, expiration};
 use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
 use crate::publish::call::{Call, CallOptions, Expires};
 use crate::publish::route::Route;
-
-#[derive(PartialEq)]
-pub(super) enum Sender {
-    Caller,
-    /// Nobody waits for the results of periodic calls. They would pile up in a queue without workers, so the broker may
-    /// drop them when they expire.
-    Scheduler,
-}
 
 impl Producer {
     pub(super) fn message(

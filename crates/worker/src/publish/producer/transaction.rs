@@ -7,9 +7,8 @@ use celeriac_protocol::Map;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::Producer;
 use super::deliver::publish_backoff;
-use super::message::Sender;
+use super::{Producer, Sender};
 use crate::error::SendError;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::call::Call;
