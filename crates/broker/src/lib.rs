@@ -6,6 +6,7 @@
 //! | [`Connection`] | declares queues, publishes, opens sessions |
 //! | [`Session`] | consumes queues: deliveries come out of its [`Inbox`], and are settled by their tags |
 //! | [`ledger`] | tables that one process holds at a time, for the scheduler |
+//! | [`commit`] | the end of a task as one commit, where the broker's database has the results too |
 //! | [`Topology`] | exchanges, queues and bindings, as data |
 //! | [`Capabilities`], [`StandardFeature`] | what a broker may lack |
 //! | `conformance` | the test suite that every transport passes (feature `conformance`) |
@@ -23,6 +24,7 @@ mod address;
 pub mod backoff;
 mod capabilities;
 mod claim;
+pub mod commit;
 #[cfg(any(test, feature = "conformance"))]
 #[allow(clippy::unwrap_used, reason = "a property that fails panics")]
 pub mod conformance;

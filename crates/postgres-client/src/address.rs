@@ -12,6 +12,7 @@ use crate::encryption::Encryption;
 use crate::hosts::Hosts;
 use crate::methods::Methods;
 use crate::parameters::{self, Environment};
+use crate::schema::Schema;
 
 pub struct Address {
     pub(crate) hosts: Hosts,
@@ -96,6 +97,12 @@ impl Address {
     /// Its servers, as errors name them.
     pub fn servers(&self) -> Vec<String> {
         self.hosts.endpoints.iter().map(ToString::to_string).collect()
+    }
+
+    /// Is equal for two addresses if they name the same schema of one database, whatever their roles and options are.
+    pub fn database(&self, schema: &Schema) -> String {
+        let name = self.text("dbname").unwrap_or(&self.user);
+        format!("{:?} {name:?} {}", self.servers(), schema.name())
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {

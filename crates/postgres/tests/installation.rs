@@ -45,18 +45,18 @@ async fn fifty_first_starts_create_one_schema() {
     // The socket asks for no password. Computing fifty would spread the starts over seconds.
     let url = format!("{}?host={}", database.url(), server.socket_dir().display());
     join_all((0..50).map(async |_| transport(&url).connect().await.unwrap())).await;
-    assert_eq!(database.sql(VERSION), "2|2");
+    assert_eq!(database.sql(VERSION), "3|3");
 }
 
 #[tokio::test]
 async fn a_newer_schema_works_until_it_says_otherwise() {
     let database = Database::new();
     database.client().await;
-    database.sql("CREATE OR REPLACE VIEW celeriac.version AS SELECT 3 AS number, 2 AS oldest_client");
-    database.client().await;
     database.sql("CREATE OR REPLACE VIEW celeriac.version AS SELECT 4 AS number, 3 AS oldest_client");
+    database.client().await;
+    database.sql("CREATE OR REPLACE VIEW celeriac.version AS SELECT 5 AS number, 4 AS oldest_client");
     let error = refusal(&database.url()).await;
-    assert!(!error.is_recoverable() && error.to_string().contains("version 4, which is too new"), "{error}");
+    assert!(!error.is_recoverable() && error.to_string().contains("version 5, which is too new"), "{error}");
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn a_start_migrates_messages_in_each_state_under_load_and_beside_an_open_t
         worker
     };
     let (sent, worker) = soon(async { tokio::join!(load, start) }).await;
-    assert_eq!(database.sql(VERSION), "2|1");
+    assert_eq!(database.sql(VERSION), "3|1");
     assert_eq!(database.sql("SELECT count(*) FROM celeriac.message WHERE queue = 'load'"), sent.to_string());
 
     open.client.batch_execute("COMMIT").await.unwrap();
@@ -136,7 +136,7 @@ async fn a_migration_that_meets_a_dump_lets_the_old_workers_go_on() {
     assert!(registered.is_ok() && error.is_recoverable() && error.to_string().contains("a dump"), "{error}");
     drop(dump);
     database.client().await;
-    assert_eq!(database.sql(VERSION), "2|1");
+    assert_eq!(database.sql(VERSION), "3|1");
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ async fn a_copy_without_rows_or_without_the_values_of_its_sequences_works() {
         let client = copy.client().await;
         send(&*client, &["new"]).await;
         assert_eq!(Consumer::new(&*client, "q", 9).await.bodies(expected.len()).await, expected);
-        assert_eq!(copy.sql("SELECT number FROM celeriac.version"), "2");
+        assert_eq!(copy.sql("SELECT number FROM celeriac.version"), "3");
     }
 }
 

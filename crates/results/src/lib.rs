@@ -19,6 +19,7 @@ mod compression;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod custom;
+mod details;
 mod error;
 mod report;
 mod retry;
@@ -30,6 +31,7 @@ mod waiters;
 
 pub use chord::{CHORD_CLAIM, ChordHeader, ChordPart};
 pub use custom::register;
+pub use details::Details;
 pub use error::Error;
 pub use report::{ReplyTo, Report};
 pub use retry::Retry;

@@ -59,6 +59,12 @@ pub trait ResultStore: Send + Sync {
         format!("{}://", self.name())
     }
 
+    /// Identifies its database if that can be a broker's too. A worker of that broker then commits all that a task
+    /// leaves behind at once. Only celeriac's own store for PostgreSQL has one.
+    fn database(&self) -> Option<&str> {
+        None
+    }
+
     /// Stores a state if it [can replace](can_replace) the current one, and wakes the callers that wait for
     /// it.
     ///

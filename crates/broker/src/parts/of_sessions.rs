@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::sync::oneshot;
 
+use crate::commit::Commits;
 use crate::{Delivery, Error, Prefetch};
 
 /// Control over RabbitMQ's consumers. The broker pushes messages to each, up to the prefetch limit with which it
@@ -53,6 +54,11 @@ pub trait Leases: Send + Sync {
     /// The database row of an unsettled delivery. Deleting that row while it still has this owner acknowledges the
     /// delivery, so a limit store in the same database can take the task over atomically.
     fn held_row(&self, tag: u64) -> Option<HeldRow>;
+
+    /// What commits the ends of tasks, if this broker's database can have their results too.
+    fn commits(&self) -> Option<Arc<dyn Commits>> {
+        None
+    }
 
     /// Whether a restart or a failover may undo what the broker has confirmed.
     fn may_roll_back(&self) -> bool;

@@ -9,12 +9,14 @@ macro_rules! parts {
 }
 
 const PARTS: &[(&str, &str)] = parts! {
-    "broker/ids.sql" "broker/ledgers.sql" "broker/owners.sql" "broker/polling.sql" "broker/priorities.sql"
+    "broker/ends.sql" "broker/ids.sql" "broker/ledgers.sql" "broker/owners.sql" "broker/polling.sql" "broker/priorities.sql"
     "broker/queues.sql" "broker/revokes.sql" "broker/sending.sql" "broker/shortcuts.sql" "broker/sweeping.sql"
-    "broker/topology.sql" "broker/transactions.sql" "broker/waking.sql" "limits/clients.sql" "limits/exchange.sql"
-    "limits/floors.sql" "limits/lanes.sql" "limits/list.sql" "limits/offers.sql" "limits/passing.sql"
-    "limits/permits.sql" "limits/rates.sql" "limits/repair.sql" "limits/rows.sql" "limits/sources.sql"
-    "limits/unique.sql" "versions/1.sql" "versions/2.sql"
+    "broker/topology.sql" "broker/transactions.sql" "broker/waking.sql"
+    "limits/clients.sql" "limits/exchange.sql" "limits/floors.sql" "limits/lanes.sql" "limits/list.sql" "limits/offers.sql"
+    "limits/passing.sql" "limits/permits.sql" "limits/rates.sql" "limits/repair.sql" "limits/rows.sql" "limits/sources.sql"
+    "limits/unique.sql"
+    "results/chords.sql" "results/expiry.sql" "results/reading.sql" "results/tasks.sql" "results/writes.sql"
+    "versions/1.sql" "versions/2.sql" "versions/3.sql"
 };
 
 pub(super) static INSTALL: LazyLock<String> = LazyLock::new(|| expand(include_str!("../../sql/install.sql")));

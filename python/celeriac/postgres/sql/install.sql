@@ -1,4 +1,4 @@
--- Installs version @version@ of celeriac's broker and limit store, or migrates to it. It is one statement, so it is atomic wherever it runs.
+-- Installs version @version@ of celeriac's broker, limit store and result store, or migrates to it. It is one statement, so it is atomic wherever it runs.
 DO $install$
 DECLARE
     installed integer;
@@ -41,6 +41,9 @@ IF installed < 2 THEN
 @include versions/1.sql
 @include versions/2.sql
 END IF;
+IF installed < 3 THEN
+@include versions/3.sql
+END IF;
 EXIT;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     PERFORM pg_sleep(1);
@@ -59,6 +62,7 @@ END LOOP;
 @include broker/revokes.sql
 @include broker/sending.sql
 @include broker/shortcuts.sql
+@include broker/ends.sql
 @include broker/polling.sql
 @include broker/queues.sql
 @include broker/ledgers.sql
@@ -75,6 +79,13 @@ END LOOP;
 @include limits/repair.sql
 @include limits/exchange.sql
 @include limits/list.sql
+@include results/writes.sql
+@include results/chords.sql
+@include results/expiry.sql
+@include results/reading.sql
+@include results/tasks.sql
+
+PERFORM @schema@.index_tasks();
 
 -- A client works with any schema whose oldest_client is not above its own version. `state.sql` reads the text of this view.
 EXECUTE format(

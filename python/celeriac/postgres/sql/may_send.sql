@@ -6,6 +6,6 @@ CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE'
         FROM unnest(ARRAY['binding', 'exchange', 'queue', 'revocation']) AS name)
     AND (SELECT bool_and(has_function_privilege(to_regproc('@schema@.' || name), 'EXECUTE') IS TRUE)
         FROM unnest(ARRAY[
-            'destinations', 'enqueue', 'enqueue_all', 'id_key', 'is_revoked', 'new_id', 'route', 'send_in', 'stamp_keys', 'topic_pattern', 'urgency'
+            'apply_batch', 'destinations', 'enqueue', 'id_key', 'is_revoked', 'new_id', 'route', 'send_in', 'stamp_keys', 'topic_pattern', 'urgency'
         ]) AS name)
 END IS TRUE

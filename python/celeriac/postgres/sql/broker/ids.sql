@@ -3,6 +3,11 @@ CREATE OR REPLACE FUNCTION @schema@.id_at(_time timestamptz) RETURNS bigint LANG
     SELECT ((date_part('epoch', _time) - 1577836800) * 1e6)::bigint << 12
 $$;
 
+-- The time of an id. Those of version 1 were only counted.
+CREATE OR REPLACE FUNCTION @schema@.time_of(_id bigint) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+    SELECT CASE WHEN _id > 1e17 THEN to_timestamp((_id >> 12) / 1e6::float8 + 1577836800) END
+$$;
+
 -- With the rights of its owner, so that a role needs none on the sequence.
 CREATE OR REPLACE FUNCTION @schema@.new_id() RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN

@@ -83,13 +83,14 @@ BEGIN
 END
 $$;
 
--- Settles messages, claims the next ones, and renews the owner if that is due. All is committed before the answer.
+-- Applies the _ends of tasks (`ends.sql`), settles messages, claims the next ones, and renews the owner if that is due.
+-- All is committed before the answer.
 --
 -- _returned messages go back to their queues. For each, _fresh has NULL if it counts as redelivered, or else a JSON object
 -- of headers to add. Each of the _queues gives up to its number in _rooms; NULL there means what the previous one has left.
 -- One call takes about 8 MB at most.
-CREATE OR REPLACE PROCEDURE @schema@.poll(
-    _owner bigint, _acknowledged bigint[], _returned bigint[], _fresh text[], _queues text[], _rooms integer[],
+CREATE OR REPLACE PROCEDURE @schema@.end_and_poll(
+    _owner bigint, _acknowledged bigint[], _returned bigint[], _fresh text[], _queues text[], _rooms integer[], _ends text, _bytes bytea,
     -- If not, nothing was done.
     INOUT is_alive boolean DEFAULT NULL,
     -- For each queue, the number of its messages below, and the seconds until it should be polled for a countdown or for
@@ -107,14 +108,18 @@ CREATE OR REPLACE PROCEDURE @schema@.poll(
     INOUT suspects bigint[] DEFAULT NULL,
     INOUT processes text[] DEFAULT NULL,
     -- The same for the function of this name.
-    INOUT is_replicated boolean DEFAULT NULL
+    INOUT is_replicated boolean DEFAULT NULL,
+    -- For each end, NULL if it is committed.
+    INOUT obstacles text[] DEFAULT NULL
 ) LANGUAGE plpgsql AS $$
 DECLARE
     renewed timestamptz;
     moment timestamptz;
     returned bigint;
     fresh jsonb;
-    requeued text[];
+    woken text[] := '{}';
+    results text[] := '{}';
+    ended record;
     source text;
     room integer;
     budget bigint := 8e6;
@@ -145,12 +150,18 @@ BEGIN
         RETURN;
     END IF;
 
+    IF _ends IS NOT NULL THEN
+        ended := @schema@.apply_ends(_owner, _ends::jsonb, _bytes);
+        obstacles := ended.obstacles;
+        _acknowledged := _acknowledged || ended.acknowledged;
+        woken := ended.urgent;
+        results := ended.results;
+    END IF;
     -- With "=", these could search by the owner, through all that it has held since the last vacuum.
     IF cardinality(_acknowledged) > 0 THEN
         DELETE FROM @schema@.message WHERE id = ANY (_acknowledged) AND owner IS NOT DISTINCT FROM _owner;
     END IF;
     IF cardinality(_returned) > 0 THEN
-        requeued := '{}';
         FOR returned, fresh IN SELECT * FROM unnest(_returned, _fresh::jsonb[]) LOOP
             UPDATE @schema@.message SET
                 owner = NULL,
@@ -158,8 +169,8 @@ BEGIN
                 added_headers = coalesce(nullif(coalesce(added_headers, '{}') || fresh, '{}'), added_headers)
             WHERE id = returned AND owner IS NOT DISTINCT FROM _owner
             RETURNING queue INTO source;
-            IF FOUND AND source <> ALL (requeued) THEN
-                requeued := requeued || source;
+            IF FOUND AND source <> ALL (woken) THEN
+                woken := woken || source;
             END IF;
         END LOOP;
     END IF;
@@ -251,10 +262,27 @@ BEGIN
             waits[i] := CASE WHEN cardinality(ids) > 0 THEN 0 ELSE 0.02 END;
         END IF;
     END LOOP;
-    IF requeued IS NULL THEN
+    IF cardinality(woken) + cardinality(results) = 0 THEN
         COMMIT;
     ELSE
-        CALL @schema@.commit_and_wake(@schema@.wakeup_names(requeued));
+        CALL @schema@.commit_and_wake_all(@schema@.wakeup_names(woken), results);
     END IF;
+END
+$$;
+
+-- The same without ends, for kombu's transport.
+CREATE OR REPLACE PROCEDURE @schema@.poll(
+    _owner bigint, _acknowledged bigint[], _returned bigint[], _fresh text[], _queues text[], _rooms integer[],
+    INOUT is_alive boolean DEFAULT NULL, INOUT counts integer[] DEFAULT NULL, INOUT waits float8[] DEFAULT NULL,
+    INOUT ids bigint[] DEFAULT NULL, INOUT redelivered boolean[] DEFAULT NULL, INOUT headers text[] DEFAULT NULL,
+    INOUT envelopes bytea[] DEFAULT NULL, INOUT bodies bytea[] DEFAULT NULL, INOUT consumed text[] DEFAULT NULL,
+    INOUT suspects bigint[] DEFAULT NULL, INOUT processes text[] DEFAULT NULL, INOUT is_replicated boolean DEFAULT NULL
+) LANGUAGE plpgsql AS $$
+DECLARE
+    obstacles text[];
+BEGIN
+    CALL @schema@.end_and_poll(
+        _owner, _acknowledged, _returned, _fresh, _queues, _rooms, NULL, NULL,
+        is_alive, counts, waits, ids, redelivered, headers, envelopes, bodies, consumed, suspects, processes, is_replicated, obstacles);
 END
 $$;

@@ -8,6 +8,7 @@
 --   stamps             as for stamp_keys
 --   is_result          it is the reply to a task
 --   kind, bindings     what the sender declares of the exchange, but the database may not show yet: pairs of a queue and a key
+--   write              it is no message, but a write to the result store (`results/writes.sql`)
 
 -- The queues that get a message, or NULL if the exchange does not exist.
 CREATE OR REPLACE FUNCTION @schema@.route(_exchange text, _routing_key text) RETURNS text[] LANGUAGE plpgsql AS $$
@@ -88,23 +89,38 @@ END
 $$;
 
 -- Stores a batch. It answers for each message with the number of its queues, or -1 if its exchange does not exist. `urgent` has
--- those of the `reached` queues whose workers are to be woken.
-CREATE OR REPLACE FUNCTION @schema@.enqueue_all(_messages jsonb, _bytes bytea, OUT copies integer[], OUT reached text[], OUT urgent text[])
-LANGUAGE plpgsql AS $$
+-- those of the `reached` queues whose workers are to be woken, and `results` the keys of the tasks with new states.
+-- _run is as for write_state.
+CREATE OR REPLACE FUNCTION @schema@.apply_batch(
+    _messages jsonb, _bytes bytea, _run jsonb, OUT copies integer[], OUT reached text[], OUT urgent text[], OUT results text[]
+) LANGUAGE plpgsql AS $$
 DECLARE
     facts jsonb;
     start integer := 1;
     middle integer;
+    envelope bytea;
+    body bytea;
     targets text[];
 BEGIN
     copies := '{}';
     reached := '{}';
     urgent := '{}';
+    results := '{}';
     FOR i IN 0 .. jsonb_array_length(_messages) - 1 LOOP
         facts := _messages -> i;
         middle := start + (facts -> 'envelope')::integer;
-        targets := @schema@.enqueue(facts, substr(_bytes, start, middle - start), substr(_bytes, middle, (facts -> 'body')::integer));
-        start := middle + (facts -> 'body')::integer;
+        envelope := substr(_bytes, start, middle - start);
+        body := substr(_bytes, middle, (facts -> 'body')::integer);
+        start := middle + octet_length(body);
+        IF facts ? 'write' THEN
+            PERFORM @schema@.write(facts, envelope, body, _run);
+            copies := copies || 0;
+            IF facts ? 'state' THEN
+                results := results || @schema@.id_key(facts ->> 'id');
+            END IF;
+            CONTINUE;
+        END IF;
+        targets := @schema@.enqueue(facts, envelope, body);
         copies := copies || coalesce(cardinality(targets), -1);
         IF NOT targets <@ reached THEN
             reached := reached || targets;
@@ -126,7 +142,7 @@ DECLARE
 BEGIN
     CALL @schema@.sweep_if_due();
     CALL @schema@.next_transaction(true);
-    sent := @schema@.enqueue_all(_messages::jsonb, _bytes);
+    sent := @schema@.apply_batch(_messages::jsonb, _bytes, NULL);
     copies := sent.copies;
     reached := @schema@.wakeup_names(sent.reached);
     CALL @schema@.commit_and_wake(@schema@.wakeup_names(sent.urgent));
@@ -143,13 +159,13 @@ DECLARE
     targets text[];
     sent record;
 BEGIN
-    FOR facts IN SELECT one FROM jsonb_array_elements(messages) AS one WHERE one ->> 'exchange' <> '' LOOP
+    FOR facts IN SELECT one FROM jsonb_array_elements(messages) AS one WHERE one ->> 'exchange' <> '' AND NOT one ? 'write' LOOP
         targets := @schema@.destinations(facts);
         IF targets IS NULL OR has_snapshot AND cardinality(targets) = 0 THEN
             RETURN json_build_object(CASE WHEN has_snapshot THEN 'unseen' ELSE 'missing' END, facts ->> 'exchange');
         END IF;
     END LOOP;
-    sent := @schema@.enqueue_all(messages, _bytes);
+    sent := @schema@.apply_batch(messages, _bytes, NULL);
     RETURN json_build_object('transaction', pg_current_xact_id()::text, 'queues', sent.reached);
 END
 $$;

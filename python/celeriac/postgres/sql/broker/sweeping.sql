@@ -95,6 +95,7 @@ BEGIN
         DELETE FROM @schema@.ledger_row WHERE ledger = ended;
         DELETE FROM @schema@.ledger WHERE name = ended;
     END LOOP;
+    PERFORM @schema@.delete_expired_results();
     UPDATE @schema@.sweep SET cleaned_at = moment, cleaning_took = clock_timestamp() - moment
     WHERE swept_at = (SELECT (@schema@.last_sweep()).swept_at);
 END
@@ -118,6 +119,8 @@ BEGIN
     IF watched IS NULL THEN
         RETURN;
     END IF;
+    CALL @schema@.next_transaction(false);
+    PERFORM @schema@.index_tasks();
     CALL @schema@.next_transaction(false);
     PERFORM @schema@.delete_expired();
     FOREACH silent IN ARRAY ARRAY(

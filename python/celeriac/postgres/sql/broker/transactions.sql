@@ -1,7 +1,7 @@
 -- Whatever locks rows is a procedure that commits before it answers. PostgreSQL sends a function's rows first, so a client
 -- that stops reading would keep the locks. Nothing here outlasts a transaction, so a pooler may change the connection.
 --
--- Locks are taken in this order: owner, queues by name, messages. Cleaning skips the messages that others have locked.
+-- Locks are taken in this order: owner, chords by id, queues by name, messages. Cleaning skips the messages that others have locked.
 
 -- Commits what has been done, and begins a transaction that does not depend on the server's settings.
 CREATE OR REPLACE PROCEDURE @schema@.next_transaction(_is_durable boolean) LANGUAGE plpgsql AS $$

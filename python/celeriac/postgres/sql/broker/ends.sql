@@ -1,0 +1,93 @@
+-- The *end* of a task is a batch with all that it leaves behind: its result, its next steps and its count in a chord. A poll commits
+-- it whole or not at all. Ends come as a JSON list, with the bytes of their batches one after the other.
+--
+--   writes, bytes      the facts of its batch, and the length of that
+--   id, queue, age     of its *run*: the task's id and queue, and the seconds since its start
+--   message            the id that its message has had, if that came from a queue
+--   is_held            the owner must still hold that message. An early task has none any more.
+--   acknowledges       the commit deletes it
+--   has_failed
+--   may_be_spoiled     the task has met an outage, and runs again if its message is still there
+--   after_failover     the message may be missing because the server has lost it
+--   receipt            the same number for each run of the message
+--
+-- An end that sends messages without deleting its own leaves a *receipt*. That keeps a second end of the message from sending them
+-- again, after a lost answer or a redelivery. The receipt of a failure only stops another failure, since an app can requeue that.
+
+-- Why an end cannot be applied, or NULL:
+--
+--   unowned            its message is another worker's, or has to return to its queue
+--   repeated           its message has had its end
+--   completes CHORD    it has the last part of a chord. The worker adds the body and the write chord_done, and comes again.
+CREATE OR REPLACE FUNCTION @schema@.obstacle(_owner bigint, _end jsonb) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    is_mine boolean;
+    has_receipt boolean;
+    chord text;
+BEGIN
+    SELECT
+        (SELECT owner IS NOT DISTINCT FROM _owner FROM @schema@.message WHERE id = (_end -> 'message')::bigint),
+        (SELECT has_failed <= (_end ? 'has_failed') FROM @schema@.receipt WHERE id = (_end -> 'receipt')::bigint)
+    INTO is_mine, has_receipt;
+    IF _end ? 'is_held' AND (NOT is_mine OR is_mine AND _end ? 'may_be_spoiled') THEN
+        RETURN 'unowned';
+    ELSIF has_receipt OR _end ? 'is_held' AND is_mine IS NULL AND NOT _end ? 'after_failover' THEN
+        RETURN 'repeated';
+    ELSIF _end -> 'writes' @> '[{"write": "part"}]' THEN
+        FOREACH chord IN ARRAY @schema@.completed_chords(_end -> 'writes') LOOP
+            IF NOT _end -> 'writes' @> jsonb_build_array(jsonb_build_object('write', 'chord_done', 'id', chord)) THEN
+                RETURN 'completes ' || chord;
+            END IF;
+        END LOOP;
+        -- Another run of the part has sent the body since the worker was told to.
+        IF EXISTS (
+            SELECT FROM jsonb_array_elements(_end -> 'writes') AS facts WHERE facts ->> 'write' = 'chord_done'
+                AND (SELECT is_done FROM @schema@.chord AS one WHERE one.id = @schema@.id_key(facts ->> 'id'))
+        ) THEN
+            RETURN 'repeated';
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Applies each end that has no obstacle. The caller holds the owner's lock, so nobody takes its messages meanwhile. It gets the
+-- messages to delete, the queues whose workers are to be woken, and the keys of the tasks with new states.
+CREATE OR REPLACE FUNCTION @schema@.apply_ends(
+    _owner bigint, _ends jsonb, _bytes bytea, OUT obstacles text[], OUT acknowledged bigint[], OUT urgent text[], OUT results text[]
+) LANGUAGE plpgsql AS $$
+DECLARE
+    one jsonb;
+    start integer := 1;
+    obstacle text;
+    applied record;
+BEGIN
+    SELECT '{}', '{}', '{}', '{}' INTO obstacles, acknowledged, urgent, results;
+    IF _ends @> '[{"writes": [{"write": "part"}]}]' THEN
+        PERFORM @schema@.lock_chords(jsonb_path_query_array(_ends, '$[*].writes[*]'));
+    END IF;
+    FOR i IN 0 .. jsonb_array_length(_ends) - 1 LOOP
+        one := _ends -> i;
+        -- The starts and stops of runs come as an end without a receipt.
+        obstacle := CASE WHEN (one -> 'message')::bigint = ANY (acknowledged) THEN 'repeated' WHEN one ? 'receipt' THEN @schema@.obstacle(_owner, one) END;
+        obstacles := obstacles || obstacle;
+        IF obstacle IS NULL THEN
+            applied := @schema@.apply_batch(one -> 'writes', substr(_bytes, start, (one -> 'bytes')::integer), one);
+            IF -1 = ANY (applied.copies) THEN
+                RAISE invalid_parameter_value USING MESSAGE = format(
+                    'there is no exchange %s', one -> 'writes' -> array_position(applied.copies, -1) - 1 ->> 'exchange');
+            END IF;
+            urgent := urgent || applied.urgent;
+            results := results || applied.results;
+            IF cardinality(applied.reached) > 0 AND (NOT one ? 'acknowledges' OR one ? 'after_failover') THEN
+                INSERT INTO @schema@.receipt VALUES ((one -> 'receipt')::bigint, now() + interval '1 day', one ? 'has_failed')
+                ON CONFLICT (id) DO UPDATE SET has_failed = excluded.has_failed;
+            END IF;
+        END IF;
+        IF one ? 'acknowledges' AND coalesce(obstacle, 'repeated') = 'repeated' THEN
+            acknowledged := acknowledged || (one -> 'message')::bigint;
+        END IF;
+        start := start + (one -> 'bytes')::integer;
+    END LOOP;
+END
+$$;

@@ -1,0 +1,81 @@
+-- What a task has stored on its way lives as long as that task does: its progress, its checkpoint, and its count in a chord.
+
+-- The task that a row of `result` is about. A checkpoint has the id of its task with a suffix.
+CREATE OR REPLACE FUNCTION @schema@.task_of(_id text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN _id LIKE '%.checkpoint' THEN left(_id, -11) ELSE _id END
+$$;
+
+CREATE OR REPLACE FUNCTION @schema@.is_under_way(_id text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM @schema@.message WHERE task_id = _id) OR EXISTS (SELECT FROM @schema@.run WHERE task_id = _id)
+        OR EXISTS (SELECT FROM @schema@.limit_entry WHERE task_id = _id);
+END
+$$;
+
+-- Readers ask too, because a sweep may come late.
+CREATE OR REPLACE FUNCTION @schema@.has_expired(_result @schema@.result) RETURNS boolean LANGUAGE sql AS $$
+    SELECT CASE
+        WHEN _result.expires_at IS NULL OR _result.expires_at > now() THEN false
+        WHEN @schema@.is_final(_result.state) AND @schema@.task_of(_result.id) = _result.id THEN true
+        ELSE NOT @schema@.is_under_way(@schema@.task_of(_result.id))
+    END
+$$;
+
+-- An open chord expires after 30 days without a part, unless a part still waits for its countdown.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired_chords() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    due text[] := ARRAY(SELECT id FROM @schema@.chord WHERE expires_at <= now() LIMIT 10000 FOR UPDATE SKIP LOCKED);
+BEGIN
+    IF EXISTS (SELECT FROM @schema@.chord WHERE id = ANY (due) AND NOT is_done) THEN
+        UPDATE @schema@.chord SET expires_at = @schema@.open_until('{}') WHERE id = ANY (ARRAY(
+            SELECT unnest(due) INTERSECT
+            SELECT @schema@.id_key(@schema@.json_of(envelope) #>> '{headers, group}') FROM @schema@.message WHERE due_at IS NOT NULL));
+    END IF;
+    WITH deleted AS (DELETE FROM @schema@.chord WHERE id = ANY (due) AND expires_at - now() <= interval '0' RETURNING id)
+    DELETE FROM @schema@.chord_part WHERE chord = ANY (ARRAY(SELECT id FROM deleted));
+END
+$$;
+
+-- A part of the sweep. Each statement takes a bounded number of rows, and those that stay get a later time.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired_results() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    due tid[];
+    later timestamptz := now() + interval '1 hour';
+BEGIN
+    due := ARRAY(SELECT ctid FROM @schema@.result WHERE expires_at <= now() ORDER BY expires_at LIMIT 50000 FOR UPDATE SKIP LOCKED);
+    DELETE FROM @schema@.result AS one WHERE ctid = ANY (due) AND @schema@.has_expired(one);
+    UPDATE @schema@.result SET expires_at = later WHERE ctid = ANY (due);
+
+    PERFORM @schema@.delete_expired_chords();
+    due := ARRAY(SELECT ctid FROM @schema@.saved_group WHERE expires_at <= now() LIMIT 10000 FOR UPDATE SKIP LOCKED);
+    DELETE FROM @schema@.saved_group AS one
+    WHERE ctid = ANY (due) AND (SELECT is_done FROM @schema@.chord WHERE id = one.id) IS NOT FALSE;
+    UPDATE @schema@.saved_group SET expires_at = later WHERE ctid = ANY (due);
+
+    due := ARRAY(SELECT ctid FROM @schema@.receipt WHERE expires_at <= now() LIMIT 50000 FOR UPDATE SKIP LOCKED);
+    DELETE FROM @schema@.receipt AS one WHERE ctid = ANY (due) AND (SELECT true FROM @schema@.message WHERE id = one.id) IS NULL;
+    UPDATE @schema@.receipt SET expires_at = later WHERE ctid = ANY (due);
+
+    DELETE FROM @schema@.awaited WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.awaited WHERE expires_at <= now() LIMIT 50000 FOR UPDATE SKIP LOCKED));
+    -- The run of a dead worker's early task is all that tells of it, so it stays for a day.
+    DELETE FROM @schema@.run WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.run
+        WHERE started_at < now() - CASE WHEN is_early THEN interval '1 day' ELSE interval '1 min' END
+            AND process NOT IN (SELECT process FROM @schema@.owner WHERE process IS NOT NULL)
+        LIMIT 10000 FOR UPDATE SKIP LOCKED));
+END
+$$;
+
+-- Tasks are found by their ids without this index too, only slowly. An open transaction that has sent a task keeps it from being
+-- created. So the installation does not wait for that, and each sweep tries again, with the rights of the schema's owner.
+CREATE OR REPLACE FUNCTION @schema@.index_tasks() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '20ms' AS $$
+BEGIN
+    IF to_regclass('@schema@.message_task') IS NULL THEN
+        CREATE INDEX message_task ON @schema@.message (task_id) WHERE task_id IS NOT NULL;
+    END IF;
+EXCEPTION WHEN lock_not_available OR deadlock_detected OR insufficient_privilege THEN
+    NULL;
+END
+$$;

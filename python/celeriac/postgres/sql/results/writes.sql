@@ -1,0 +1,103 @@
+-- Besides messages, a batch (`broker/sending.sql`) can have *writes* to the result store. They are made in their order. The fact
+-- "write" has their kind, "id" names a task or a group, and "expires" has a lifetime in seconds, or null for no end.
+--
+--   write          further facts          envelope    body
+--   state          state, queue           details     Celery's dict
+--   expect                                details                      announces a task that is not sent yet
+--   forget
+--   failed         those of a message     its own     its own          keeps it with the state FAILURE
+--   group                                             Celery's dict
+--   forget_group
+--   chord          opens, size, added                                  all are optional
+--   part           chord, index                       Celery's dict
+--   chord_done
+--   start          run, and a run's       details                      `broker/ends.sql` describes a run
+--   stop           run
+--
+-- The *details* are JSON, or empty to keep the earlier ones. They have the headers task, retries, parent_id, root_id, group, argsrepr
+-- and kwargsrepr, and then worker, args, kwargs and error. Each is optional.
+
+CREATE OR REPLACE FUNCTION @schema@.is_final(_state text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT _state IN ('SUCCESS', 'FAILURE', 'REVOKED')
+$$;
+
+CREATE OR REPLACE FUNCTION @schema@.in_seconds(_seconds jsonb) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+    SELECT now() + make_interval(secs => CASE WHEN jsonb_typeof(_seconds) = 'number' THEN least(_seconds::float8, 3e9) END)
+$$;
+
+-- _run has the facts of the run whose end makes this write, if there is one.
+CREATE OR REPLACE FUNCTION @schema@.write_state(_id text, _facts jsonb, _details bytea, _meta bytea, _run jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    own jsonb := CASE WHEN _run -> 'id' = _facts -> 'id' THEN _run END;
+    started timestamptz := CASE WHEN _facts ->> 'state' = 'STARTED' THEN moment ELSE moment - (own -> 'age')::float8 * interval '1 s' END;
+BEGIN
+    INSERT INTO @schema@.result AS old (id, stored_at, expires_at, sent_at, started_at, state, queue, details, meta) VALUES (
+        _id, moment, @schema@.in_seconds(_facts -> 'expires'), @schema@.time_of((own -> 'message')::bigint), started, _facts ->> 'state',
+        coalesce(own, _facts) ->> 'queue', _details, _meta)
+    ON CONFLICT (id) DO UPDATE SET
+        stored_at = excluded.stored_at, expires_at = excluded.expires_at, sent_at = coalesce(excluded.sent_at, old.sent_at),
+        started_at = coalesce(excluded.started_at, old.started_at), state = excluded.state, queue = coalesce(excluded.queue, old.queue),
+        details = coalesce(nullif(excluded.details, ''), old.details), meta = excluded.meta, facts = NULL, envelope = NULL, body = NULL
+    -- As in Celery, a success stays. A RETRY may come after the outcome of its retry.
+    WHERE (old.state = 'SUCCESS' OR excluded.state = 'RETRY' AND @schema@.is_final(old.state)) IS NOT TRUE OR @schema@.has_expired(old);
+END
+$$;
+
+CREATE OR REPLACE FUNCTION @schema@.write(_facts jsonb, _envelope bytea, _body bytea, _run jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    key text := @schema@.id_key(_facts ->> 'id');
+BEGIN
+    CASE _facts ->> 'write'
+    WHEN 'state' THEN
+        PERFORM @schema@.write_state(key, _facts, _envelope, _body, _run);
+    WHEN 'part' THEN
+        PERFORM @schema@.count_part(@schema@.id_key(_facts ->> 'chord'), key, _facts, _body);
+    WHEN 'start' THEN
+        INSERT INTO @schema@.run VALUES (
+            (_facts -> 'run')::bigint, @schema@.time_of((_facts -> 'message')::bigint),
+            clock_timestamp() - (_facts -> 'age')::float8 * interval '1 s', (_facts -> 'is_early')::boolean, key, _facts ->> 'queue',
+            _facts ->> 'process', _envelope)
+        ON CONFLICT DO NOTHING;
+    WHEN 'stop' THEN
+        DELETE FROM @schema@.run WHERE id = (_facts -> 'run')::bigint;
+    WHEN 'expect' THEN
+        INSERT INTO @schema@.result (id, stored_at, expires_at, sent_at, details, meta)
+        VALUES (key, clock_timestamp(), @schema@.in_seconds(_facts -> 'expires'), clock_timestamp(), _envelope, '')
+        ON CONFLICT DO NOTHING;
+    WHEN 'forget' THEN
+        DELETE FROM @schema@.result WHERE id = key;
+    WHEN 'failed' THEN
+        UPDATE @schema@.result SET facts = _facts - '{write, id}'::text[], envelope = _envelope, body = _body
+        WHERE id = key AND state = 'FAILURE';
+    WHEN 'group' THEN
+        INSERT INTO @schema@.saved_group VALUES (key, @schema@.in_seconds(_facts -> 'expires'), _body)
+        ON CONFLICT (id) DO UPDATE SET expires_at = excluded.expires_at, meta = excluded.meta;
+    WHEN 'forget_group' THEN
+        DELETE FROM @schema@.saved_group WHERE id = key;
+    WHEN 'chord' THEN
+        PERFORM @schema@.write_chord(key, _facts);
+    WHEN 'chord_done' THEN
+        PERFORM @schema@.close_chord(key, _facts);
+    END CASE;
+END
+$$;
+
+-- Makes a batch of writes in a transaction of its own. It answers with the chords whose bodies the caller has to send now.
+CREATE OR REPLACE PROCEDURE @schema@.store_all(_writes text, _bytes bytea, INOUT completed text[] DEFAULT NULL) LANGUAGE plpgsql AS $$
+DECLARE
+    writes jsonb := _writes;
+    has_parts boolean := writes @> '[{"write": "part"}]';
+    stored record;
+BEGIN
+    CALL @schema@.sweep_if_due();
+    CALL @schema@.next_transaction(true);
+    IF has_parts THEN
+        PERFORM @schema@.lock_chords(writes);
+    END IF;
+    stored := @schema@.apply_batch(writes, _bytes, NULL);
+    completed := CASE WHEN has_parts THEN @schema@.completed_chords(writes) ELSE '{}' END;
+    CALL @schema@.commit_and_wake_all(@schema@.wakeup_names(stored.urgent), stored.results);
+END
+$$;

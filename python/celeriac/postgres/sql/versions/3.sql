@@ -1,0 +1,81 @@
+-- Version 3 adds the result store. Like version 2, it changes no row and waits for no transaction of a caller.
+
+-- The last state of a task. A row without a state announces a task that a workflow has yet to send.
+CREATE TABLE @schema@.result (
+    id text COLLATE "C" PRIMARY KEY,
+    stored_at timestamptz NOT NULL,
+    expires_at timestamptz,
+    sent_at timestamptz,
+    started_at timestamptz,
+    state text COLLATE "C",
+    queue text COLLATE "C",
+    -- JSON for the view `task`, and Celery's dict in the format of result_serializer. The type jsonb would refuse some values.
+    details bytea NOT NULL,
+    meta bytea NOT NULL,
+    -- The message of a task that has failed, as `enqueue` takes it.
+    facts jsonb,
+    envelope bytea,
+    body bytea
+) WITH (autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_limit = 2000, toast.autovacuum_vacuum_scale_factor = 0.05);
+CREATE INDEX result_expiry ON @schema@.result (expires_at) WHERE expires_at IS NOT NULL;
+
+CREATE TABLE @schema@.saved_group (
+    id text COLLATE "C" PRIMARY KEY,
+    expires_at timestamptz,
+    meta bytea NOT NULL
+);
+CREATE INDEX saved_group_expiry ON @schema@.saved_group (expires_at) WHERE expires_at IS NOT NULL;
+
+-- `results/chords.sql` describes it.
+CREATE TABLE @schema@.chord (
+    id text COLLATE "C" PRIMARY KEY,
+    expires_at timestamptz NOT NULL,
+    size integer,
+    added integer NOT NULL DEFAULT 0,
+    ended integer NOT NULL DEFAULT 0,
+    is_done boolean NOT NULL DEFAULT false,
+    last_part text COLLATE "C"
+) WITH (fillfactor = 70, autovacuum_vacuum_scale_factor = 0.05);
+CREATE INDEX chord_expiry ON @schema@.chord (expires_at);
+
+CREATE TABLE @schema@.chord_part (
+    chord text COLLATE "C",
+    id text COLLATE "C",
+    place bigint,
+    meta bytea NOT NULL,
+    PRIMARY KEY (chord, id)
+) WITH (autovacuum_vacuum_scale_factor = 0.05, toast.autovacuum_vacuum_scale_factor = 0.05);
+
+-- A task that a worker runs. It names the worker's process, which outlasts its owners.
+CREATE TABLE @schema@.run (
+    id bigint PRIMARY KEY,
+    sent_at timestamptz,
+    started_at timestamptz NOT NULL,
+    -- Its message is acknowledged, so it is lost with its worker.
+    is_early boolean NOT NULL,
+    task_id text COLLATE "C" NOT NULL,
+    queue text COLLATE "C" NOT NULL,
+    process text,
+    details bytea NOT NULL
+) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
+CREATE INDEX run_task ON @schema@.run (task_id);
+
+-- `broker/ends.sql` describes it.
+CREATE TABLE @schema@.receipt (
+    id bigint PRIMARY KEY,
+    expires_at timestamptz NOT NULL,
+    has_failed boolean NOT NULL
+) WITH (autovacuum_vacuum_scale_factor = 0.05);
+CREATE INDEX receipt_expiry ON @schema@.receipt (expires_at);
+
+-- The results for which callers listen, each with the caller's process in the server.
+CREATE UNLOGGED TABLE @schema@.awaited (
+    id text COLLATE "C",
+    listener integer,
+    expires_at timestamptz NOT NULL,
+    PRIMARY KEY (id, listener)
+) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
+CREATE INDEX awaited_expiry ON @schema@.awaited (expires_at);
+
+-- The id of a task may be too long for a tree.
+CREATE INDEX limit_entry_task ON @schema@.limit_entry USING hash (task_id);
