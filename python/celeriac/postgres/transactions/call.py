@@ -99,6 +99,9 @@ class Call:
         self.rows.append(message.but(**declared))
         return True
 
+    def take_writes(self, backend: Any, writes: list[Outgoing]) -> bool:
+        return False
+
     def require_own(self, broker: Broker) -> None:
         if broker is not self.broker:
             raise TransactionError(f"All tasks of one call need the same broker, which is {self.broker.server.address}")
