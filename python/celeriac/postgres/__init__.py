@@ -39,6 +39,11 @@ def _register(module: Any) -> None:
         module.TRANSPORT_ALIASES[scheme] = f"{__name__}.transport:Transport"
 
 
+def _register_backend(module: Any) -> None:
+    for scheme in ("postgresql", "postgres"):
+        module.BACKEND_ALIASES[scheme] = f"{__name__}.results.backend:Backend"
+
+
 def _allow_brackets(module: Any) -> None:
     """kombu takes brackets in a password for an invalid address of IPv6, and shows what is between them."""
 
@@ -52,4 +57,5 @@ def _allow_brackets(module: Any) -> None:
 
 def install() -> None:
     imports.install({"kombu.transport": _register, "kombu.connection": _allow_brackets})
+    imports.install({"celery.app.backends": _register_backend})
     _setting.install()  # makes Django's `delay_on_commit` insert its task in the open transaction

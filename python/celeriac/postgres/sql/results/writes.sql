@@ -15,7 +15,8 @@
 --   stop           run
 --
 -- The *details* are JSON, or empty to keep the earlier ones. They have the headers task, retries, parent_id, root_id, group, argsrepr
--- and kwargsrepr, and then worker, args, kwargs and error. Each is optional.
+-- and kwargsrepr, and then worker, args, kwargs and error. Each is optional. A state with the fact "adds_details" keeps the earlier
+-- ones that it lacks.
 
 CREATE OR REPLACE FUNCTION @schema@.is_final(_state text) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT _state IN ('SUCCESS', 'FAILURE', 'REVOKED')
@@ -39,7 +40,10 @@ BEGIN
     ON CONFLICT (id) DO UPDATE SET
         stored_at = excluded.stored_at, expires_at = excluded.expires_at, sent_at = coalesce(excluded.sent_at, old.sent_at),
         started_at = coalesce(excluded.started_at, old.started_at), state = excluded.state, queue = coalesce(excluded.queue, old.queue),
-        details = coalesce(nullif(excluded.details, ''), old.details), meta = excluded.meta, facts = NULL, envelope = NULL, body = NULL
+        details = coalesce(
+            CASE WHEN _facts ? 'adds_details' THEN convert_to((@schema@.json_of(old.details) || @schema@.json_of(_details))::text, 'UTF8') END,
+            nullif(excluded.details, ''), old.details),
+        meta = excluded.meta, facts = NULL, envelope = NULL, body = NULL
     -- As in Celery, a success stays. A RETRY may come after the outcome of its retry.
     WHERE (old.state = 'SUCCESS' OR excluded.state = 'RETRY' AND @schema@.is_final(old.state)) IS NOT TRUE OR @schema@.has_expired(old);
 END
