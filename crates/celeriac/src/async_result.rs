@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{State, TaskMeta, Value, from_value};
-use celeriac_results::ResultStore;
+use celeriac_results::{ResultStore, TaskStatus};
 use serde::de::DeserializeOwned;
 
 use crate::ResultError;
@@ -81,6 +81,28 @@ impl<T> AsyncResult<T> {
     /// When the store cannot be read.
     pub async fn state(&self) -> Result<State, ResultError> {
         Ok(self.meta().await?.state)
+    }
+
+    /// What has become of the call. Where the broker and the results share one PostgreSQL URL, it tells an unknown id
+    /// from a call that waits, is scheduled or runs. Elsewhere only stored states count, so such a call may be
+    /// [`Unknown`](TaskStatus::Unknown) too.
+    ///
+    /// ```no_run
+    /// use celeriac::{App, ResultError, TaskStatus};
+    ///
+    /// async fn http_status(app: &App, id: &str) -> Result<u16, ResultError> {
+    ///     Ok(match app.result::<celeriac::Value>(id).status().await? {
+    ///         TaskStatus::Unknown => 404,
+    ///         TaskStatus::Waiting | TaskStatus::Scheduled | TaskStatus::Running => 202,
+    ///         _ => 200,
+    ///     })
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn status(&self) -> Result<TaskStatus, ResultError> {
+        Ok(self.store.status(&self.id).await?)
     }
 
     /// Whether the call has succeeded, failed or been revoked.

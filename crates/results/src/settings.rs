@@ -99,7 +99,7 @@ impl Settings {
         Ok(body.data)
     }
 
-    #[cfg(feature = "redis")]
+    #[cfg(any(feature = "postgres", feature = "redis"))]
     pub(crate) fn decode_value(&self, id: &str, data: Bytes) -> Result<Value, Error> {
         codec::decode(&self.body(data), &self.accept).map_err(|error| Error::invalid(id, error))
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_protocol::{State, TaskMeta, Value};
 
-use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report};
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, TaskStatus};
 
 /// The delays between two attempts of [`ResultStore::wait`], unless a store has its own way to wait.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(10);
@@ -105,6 +105,15 @@ pub trait ResultStore: Send + Sync {
         self.fetch(id).await
     }
 
+    /// What has become of a task. The default derives it from the stored state, so a task without one is
+    /// [`Unknown`](TaskStatus::Unknown) even while it waits or runs.
+    ///
+    /// # Errors
+    /// Those of [`fetch`](Self::fetch).
+    async fn status(&self, id: &str) -> Result<TaskStatus, Error> {
+        Ok(TaskStatus::from(&self.fetch(id).await?.state))
+    }
+
     /// Waits until a task has a final state. Dropping the future stops waiting.
     ///
     /// By default this calls [`fetch`](Self::fetch) again and again, up to twice a second. A store that can
@@ -159,6 +168,16 @@ pub trait ResultStore: Send + Sync {
     /// [`Error::Unavailable`].
     async fn renew_chord_claim(&self, _group: &str, _claimant: &str) -> Result<bool, Error> {
         Ok(true)
+    }
+
+    /// The header of a chord: its counted parts, and those of `uncounted` whose ids are not among them, in their order.
+    /// It counts nothing. A worker needs it to commit the last part together with the body, so only a store with a
+    /// [`database`](Self::database) implements it.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`], [`Error::Unavailable`], [`Error::Invalid`].
+    async fn chord_header(&self, _group: &str, _uncounted: &[ChordPart<'_>]) -> Result<ChordHeader, Error> {
+        Err(Error::Unsupported { store: self.name(), what: "read the parts of a chord" })
     }
 
     /// Sets the number of a chord's parts, before the last of them is sent.

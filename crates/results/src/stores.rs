@@ -5,10 +5,14 @@ mod disabled;
 mod example;
 mod memory;
 #[cfg(feature = "postgres")]
-mod postgres;
+mod orm;
+#[cfg(feature = "postgres")]
+mod postgresql;
 #[cfg(feature = "redis")]
 mod redis;
 mod rpc;
+#[cfg(any(feature = "postgres", feature = "redis"))]
+mod shared;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 
@@ -25,6 +29,9 @@ pub use self::rpc::RpcStore;
 pub use self::sqlite::SqliteStore;
 use crate::custom::{self, scheme};
 use crate::{Error, ResultStore, Settings};
+
+#[cfg(not(feature = "postgres"))]
+const NEEDS_POSTGRES: &str = "results in PostgreSQL need the feature `postgres` of celeriac";
 
 /// All stores of this build. A program can [register](crate::register) others.
 const STORES: &[Entry] = &[
@@ -61,6 +68,19 @@ const STORES: &[Entry] = &[
     Entry {
         urls: &[
             #[cfg(feature = "postgres")]
+            "postgresql://",
+        ],
+        accepts: |url| matches!(scheme(url).split('+').next(), Some("postgresql" | "postgres")),
+        #[cfg(feature = "postgres")]
+        open: |source| {
+            Ok(Arc::new(postgresql::PostgresqlStore::open(&source.parse_libpq_url()?, source.settings)?))
+        },
+        #[cfg(not(feature = "postgres"))]
+        open: |source| source.refuse(NEEDS_POSTGRES),
+    },
+    Entry {
+        urls: &[
+            #[cfg(feature = "postgres")]
             "django-db+postgresql://",
             #[cfg(feature = "postgres")]
             "db+postgresql://",
@@ -70,17 +90,13 @@ const STORES: &[Entry] = &[
             let scheme = scheme(url);
             matches!(
                 scheme.split('+').collect::<Vec<_>>()[..],
-                ["django-db" | "db", "postgresql"] | ["db", "postgresql", _]
+                ["django-db" | "db", "postgresql" | "postgres"] | ["db", "postgresql" | "postgres", _]
             )
         },
         #[cfg(feature = "postgres")]
-        open: |source| {
-            let url = celeriac_postgres_client::parse_url(source.url)
-                .map_err(|error| Error::Url { url: error.url, reason: error.reason })?;
-            Ok(Arc::new(postgres::PostgresStore::open(&url, source.settings)?))
-        },
+        open: |source| Ok(Arc::new(orm::OrmStore::open(&source.parse_libpq_url()?, source.settings)?)),
         #[cfg(not(feature = "postgres"))]
-        open: |source| source.refuse("results in PostgreSQL need the feature `postgres` of celeriac"),
+        open: |source| source.refuse(NEEDS_POSTGRES),
     },
     // Plain `django-db` is accepted only to explain which URL to use instead.
     Entry {
@@ -128,6 +144,12 @@ struct Source<'a> {
 impl Source<'_> {
     fn parse_url(&self) -> Result<BrokerUrl, Error> {
         BrokerUrl::parse(self.url).map_err(|error| Error::Url { url: error.url, reason: error.reason })
+    }
+
+    #[cfg(feature = "postgres")]
+    fn parse_libpq_url(&self) -> Result<BrokerUrl, Error> {
+        celeriac_postgres_client::parse_url(self.url)
+            .map_err(|error| Error::Url { url: error.url, reason: error.reason })
     }
 
     fn refuse(&self, reason: &str) -> Result<Arc<dyn ResultStore>, Error> {

@@ -90,6 +90,11 @@ impl Waiters {
         }
     }
 
+    #[cfg(feature = "postgres")]
+    pub(crate) fn has(&self, id: &str) -> bool {
+        self.lock().contains_key(id)
+    }
+
     #[cfg(feature = "sqlite")]
     pub(crate) fn is_empty(&self) -> bool {
         self.lock().is_empty()

@@ -66,9 +66,10 @@ impl Stores {
         self.comparable(self.caller.fetch(id).await.expect("fetch"))
     }
 
-    /// Removes the date from a state of PostgreSQL, where it is the time at which the row was written.
+    /// Removes the date from a state in an ORM's table, where it is the time at which the row was written.
     pub(super) fn comparable(&self, meta: TaskMeta) -> TaskMeta {
-        if self.caller.name() == "postgres" { TaskMeta { date_done: None, ..meta } } else { meta }
+        let is_of_row = matches!(self.caller.name(), "django-db" | "db+postgresql");
+        if is_of_row { TaskMeta { date_done: None, ..meta } } else { meta }
     }
 
     /// Fetches a state until it passes `test`.

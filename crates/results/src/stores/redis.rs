@@ -12,25 +12,21 @@
 //! | `connection` | the connection for commands, with reconnects and retries |
 //! | `writer`, `lua/store_result.lua` | stores results that may replace the current states |
 //! | `fetcher` | reads results |
-//! | `batcher` | combines concurrent reads, or writes, into one command |
 //! | `subscriber` | receives notifications for the callers that wait |
 //! | `chords`, `chord_part`, the other files in `lua` | count the parts of chords, and say who calls the body |
 //! | `transaction` | writes large values, which would be slow in a script |
 //! | `denial` | adds the key or command to an error of Redis's access control (ACL) |
-//! | `groups` | the results that belong to a saved group |
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
 //!
 //! A program may use a store in several tokio runtimes, one after the other. The tasks of
-//! `batcher` and `subscriber` end with the runtime that spawned them. The callers that depend on them notice
+//! `shared/batcher` and `subscriber` end with the runtime that spawned them. The callers that depend on them notice
 //! it, and start them again.
 
-mod batcher;
 mod chord_part;
 mod chords;
 mod connection;
 mod denial;
 mod fetcher;
-mod groups;
 mod keys;
 mod script;
 mod subscriber;
@@ -47,13 +43,14 @@ use celeriac_redis_client::{Dialect, Target, Urls};
 use redis::Cmd;
 use tokio::sync::watch;
 
-use self::batcher::Batcher;
 use self::chords::Chords;
 use self::connection::Connection;
 use self::fetcher::Fetcher;
 use self::keys::Keys;
 use self::subscriber::{Listen, Subscriber};
 use self::writer::{EncodedState, Writer};
+use super::shared::batcher::Batcher;
+use super::shared::groups;
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, ResultStore, Settings, backoff};
 
@@ -171,7 +168,7 @@ impl ResultStore for RedisStore {
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
-        self.retry(id, || self.fetcher.fetch(id)).await
+        self.retry(id, || self.fetcher.insist(id.to_owned())).await
     }
 
     async fn wait(&self, id: &str) -> Result<TaskMeta, Error> {

@@ -18,9 +18,10 @@ use super::connection::Connection;
 use super::keys::{self, Keys};
 use super::script::Script;
 use super::transaction::{self, LARGE};
-use super::{chord_part, denial, groups};
+use super::{chord_part, denial};
 use crate::backoff::WORKER_RETRIES;
 use crate::chord::{CHORD_CLAIM, Claim};
+use crate::stores::shared::groups;
 use crate::{ChordHeader, ChordPart, Error, Settings};
 
 const COUNT_PART: &str = include_str!("lua/count_part.lua");

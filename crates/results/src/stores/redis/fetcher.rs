@@ -5,27 +5,16 @@ use std::sync::Arc;
 use celeriac_protocol::TaskMeta;
 use redis::{Cmd, Value};
 
-use super::batcher::{Batch, Batcher};
 use super::connection::Connection;
 use super::denial;
 use super::keys::Keys;
+use crate::stores::shared::batcher::Batch;
 use crate::{Error, Settings};
 
 pub(super) struct Fetcher {
     connection: Arc<Connection>,
     keys: Arc<Keys>,
     settings: Arc<Settings>,
-}
-
-impl Batcher<Fetcher> {
-    pub(super) async fn fetch(self: &Arc<Self>, id: &str) -> Result<TaskMeta, Error> {
-        // There is no answer if the batch's task has ended with its runtime.
-        loop {
-            if let Some(result) = self.ask(id.to_owned()).await {
-                return result;
-            }
-        }
-    }
 }
 
 impl Batch for Fetcher {

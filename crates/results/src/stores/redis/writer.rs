@@ -15,11 +15,11 @@ use celeriac_protocol::{State, TaskMeta};
 use celeriac_redis_client::Connection as Socket;
 use redis::{Cmd, RedisResult, Value};
 
-use super::batcher::{Batch, Batcher};
 use super::connection::Connection;
 use super::keys::{self, Keys};
 use super::script::Script;
 use super::transaction::{self, LARGE};
+use crate::stores::shared::batcher::{Batch, Batcher};
 use crate::{Error, Settings, backoff, compression};
 
 const STORE_RESULT: &str = include_str!("lua/store_result.lua");

@@ -11,7 +11,9 @@ $$;
 CREATE OR REPLACE FUNCTION @schema@.write_chord(_id text, _facts jsonb) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     IF _facts @> '{"opens": true}' THEN
-        DELETE FROM @schema@.chord WHERE id = _id AND is_done;
+        -- A search for the row would make serializable transactions of callers conflict with each other.
+        INSERT INTO @schema@.chord AS old (id, expires_at) VALUES (_id, @schema@.open_until(_facts)) ON CONFLICT (id) DO UPDATE
+        SET expires_at = excluded.expires_at, size = NULL, added = 0, ended = 0, is_done = false, last_part = NULL WHERE old.is_done;
     END IF;
     INSERT INTO @schema@.chord AS old (id, expires_at, size, added)
     VALUES (_id, @schema@.open_until(_facts), (_facts ->> 'size')::integer, coalesce((_facts ->> 'added')::integer, 0))
@@ -38,6 +40,9 @@ BEGIN
     IF FOUND THEN
         UPDATE @schema@.chord SET ended = ended + 1, last_part = coalesce(last_part, CASE WHEN ended + 1 >= size + added THEN _id END)
         WHERE id = _chord;
+    ELSE
+        -- As on Redis, a part that has run again counts with its latest result.
+        UPDATE @schema@.chord_part SET meta = _meta WHERE chord = _chord AND id = _id;
     END IF;
 END
 $$;

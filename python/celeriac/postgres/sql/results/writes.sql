@@ -2,7 +2,7 @@
 -- "write" has their kind, "id" names a task or a group, and "expires" has a lifetime in seconds, or null for no end.
 --
 --   write          further facts          envelope    body
---   state          state, queue           details     Celery's dict
+--   state          state, queue           details     Celery's dict    with "is_delayed", it may have been overtaken
 --   expect                                details                      announces a task that is not sent yet
 --   forget
 --   failed         those of a message     its own     its own          keeps it with the state FAILURE
@@ -44,8 +44,10 @@ BEGIN
             CASE WHEN _facts ? 'adds_details' THEN convert_to((@schema@.json_of(old.details) || @schema@.json_of(_details))::text, 'UTF8') END,
             nullif(excluded.details, ''), old.details),
         meta = excluded.meta, facts = NULL, envelope = NULL, body = NULL
-    -- As in Celery, a success stays. A RETRY may come after the outcome of its retry.
-    WHERE (old.state = 'SUCCESS' OR excluded.state = 'RETRY' AND @schema@.is_final(old.state)) IS NOT TRUE OR @schema@.has_expired(old);
+    -- As in Celery, a success stays. A RETRY may come after the outcome of its retry, and so may a delayed state.
+    WHERE (old.state = 'SUCCESS'
+        OR (excluded.state = 'RETRY' OR _facts ? 'is_delayed') AND @schema@.is_final(old.state) AND NOT @schema@.is_final(excluded.state)
+    ) IS NOT TRUE OR @schema@.has_expired(old);
 END
 $$;
 

@@ -7,8 +7,8 @@ use celeriac_postgres_client::Fault;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
-use crate::stores::postgres::rows::interval;
-use crate::stores::postgres::tables::ChordTables;
+use crate::stores::orm::rows::interval;
+use crate::stores::orm::tables::ChordTables;
 use crate::{CHORD_CLAIM, ChordPart};
 
 pub(super) struct Record<'a> {

@@ -9,30 +9,33 @@ use celeriac_broker::lock::lock;
 use tokio::sync::oneshot;
 
 /// Answers many requests by one command.
-pub(super) trait Batch: Send + Sync + 'static {
+pub(crate) trait Batch: Send + Sync + 'static {
     type Request: Send + Sync;
     type Answer: Send;
     /// The most requests in one command.
     const SIZE: usize;
+    /// Whether a command waits for the answer to the one before it, and gathers further requests meanwhile.
+    const IS_SERIAL: bool = false;
 
     fn answer(&self, requests: &[Self::Request]) -> impl Future<Output = Vec<Self::Answer>> + Send;
 }
 
 type Waiting<B> = Vec<(<B as Batch>::Request, oneshot::Sender<<B as Batch>::Answer>)>;
 
-pub(super) struct Batcher<B: Batch> {
-    pub(super) batch: B,
+pub(crate) struct Batcher<B: Batch> {
+    pub(crate) batch: B,
     /// The requests for the next task; `None` if there is no such task.
     waiting: Mutex<Option<Waiting<B>>>,
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl<B: Batch> Batcher<B> {
-    pub(super) fn new(batch: B) -> Arc<Self> {
-        Arc::new(Batcher { batch, waiting: Mutex::new(None) })
+    pub(crate) fn new(batch: B) -> Arc<Self> {
+        Arc::new(Batcher { batch, waiting: Mutex::new(None), turn: tokio::sync::Mutex::default() })
     }
 
     /// `None` if the batch has no answer to this request, or its task has ended with its runtime.
-    pub(super) async fn ask(self: &Arc<Self>, request: B::Request) -> Option<B::Answer> {
+    pub(crate) async fn ask(self: &Arc<Self>, request: B::Request) -> Option<B::Answer> {
         let (sender, answer) = oneshot::channel();
         let is_first = {
             let mut waiting = lock(&self.waiting);
@@ -45,6 +48,18 @@ impl<B: Batch> Batcher<B> {
             tokio::spawn(BatchTask { batcher: Arc::clone(self), has_requests: true }.run());
         }
         answer.await.ok()
+    }
+
+    /// Like [`ask`](Self::ask), for a batch that answers every request. It asks again if the task has ended with its runtime.
+    pub(crate) async fn insist(self: &Arc<Self>, request: B::Request) -> B::Answer
+    where
+        B::Request: Clone,
+    {
+        loop {
+            if let Some(answer) = self.ask(request.clone()).await {
+                return answer;
+            }
+        }
     }
 
     /// Lets the batch grow: yields until a turn of the runtime adds no request, or the batch is full. One yield is not
@@ -71,7 +86,9 @@ struct BatchTask<B: Batch> {
 
 impl<B: Batch> BatchTask<B> {
     async fn run(mut self) {
-        self.batcher.gather().await;
+        let batcher = Arc::clone(&self.batcher);
+        let _turn = if B::IS_SERIAL { Some(batcher.turn.lock().await) } else { None };
+        batcher.gather().await;
         let mut waiting = self.take_requests().into_iter();
         loop {
             // Requests whose callers have given up are skipped, since such a write could overwrite a later one.

@@ -9,12 +9,13 @@ use celeriac_protocol::result::Extended;
 use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
 use tokio_postgres::Row;
 
-use super::pool::Pool;
+use super::options::Options;
 use super::rows::{self, READY, column};
 use super::session::Session;
 use super::sweep::Sweep;
 use super::tables::Layout;
 use super::{celery, django};
+use crate::stores::shared::pool::Pool;
 use crate::{Error, Report, Settings};
 
 /// The stored states that a new one must not replace.
@@ -29,7 +30,7 @@ pub(super) enum Protected {
 }
 
 pub(super) struct Results {
-    pub(super) pool: Pool,
+    pub(super) pool: Pool<Options>,
     pub(super) settings: Settings,
     /// The condition for a row that counts as deleted.
     expired: String,
@@ -37,7 +38,7 @@ pub(super) struct Results {
 }
 
 impl Results {
-    pub(super) fn new(pool: Pool, settings: Settings) -> Self {
+    pub(super) fn new(pool: Pool<Options>, settings: Settings) -> Self {
         let expired = rows::expired(settings.expires().filter(|_| pool.options.cleanup));
         Results { pool, settings, expired, sweep: Sweep::default() }
     }

@@ -6,12 +6,12 @@ use num_bigint::BigInt;
 use super::{opcode as op, times};
 
 /// The pickle of a value. The error names what Python could not load.
-pub(in crate::stores::postgres) fn write(value: &Value) -> Result<Vec<u8>, String> {
+pub(in crate::stores::orm) fn write(value: &Value) -> Result<Vec<u8>, String> {
     pickle(|writer| writer.value(value))
 }
 
 /// The pickle of a `GroupResult`, from its `as_tuple()` form. When Python loads it, it gets the current app's backend.
-pub(in crate::stores::postgres) fn write_group(group: &Value) -> Result<Vec<u8>, String> {
+pub(in crate::stores::orm) fn write_group(group: &Value) -> Result<Vec<u8>, String> {
     pickle(|writer| writer.call("celery.result", "result_from_tuple", |writer| writer.value(group)))
 }
 

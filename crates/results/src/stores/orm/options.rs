@@ -13,7 +13,7 @@ const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
 const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
 
 /// All that a URL says.
-pub(super) struct Options {
+pub(crate) struct Options {
     pub(super) address: Address,
     pub(super) layout: Layout,
     pub(super) query_timeout: Duration,

@@ -5,12 +5,12 @@ use celeriac_protocol::Value;
 
 use crate::{Error, Settings};
 
-pub(super) fn encode(settings: &Settings, id: &str, results: &Value) -> Result<Bytes, Error> {
+pub(crate) fn encode(settings: &Settings, id: &str, results: &Value) -> Result<Bytes, Error> {
     let group = Value::Map([("result", results.clone())].into_iter().collect());
     settings.encode_value(id, &group)
 }
 
-pub(super) fn decode(settings: &Settings, id: &str, data: Vec<u8>) -> Result<Value, Error> {
+pub(crate) fn decode(settings: &Settings, id: &str, data: Vec<u8>) -> Result<Value, Error> {
     let results = match settings.decode_value(id, data.into())? {
         Value::Map(mut fields) => fields.remove("result"),
         _ => None,

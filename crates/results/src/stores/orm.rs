@@ -1,9 +1,10 @@
-//! Results in PostgreSQL, in the tables of django-celery-results or in those of Celery's database backend.
+//! Results in PostgreSQL, in the tables of django-celery-results or in those of Celery's database backend, which
+//! Python reaches by Django's ORM or by SQLAlchemy. `postgresql.rs` has the store in celeriac's own schema.
 //!
 //! | file | job |
 //! |---|---|
 //! | `options` | reads the URL |
-//! | `session`, `pool` | connect, and give each operation a connection and a time limit |
+//! | `session` | connects |
 //! | `tables`, `rows`, `results` | find the tables, and read and write their rows |
 //! | `django`, `celery`, `pickle` | the content of the columns |
 //! | `poller` | one query for all callers that wait |
@@ -18,7 +19,6 @@ mod django;
 mod options;
 mod pickle;
 mod poller;
-mod pool;
 mod results;
 mod rows;
 mod session;
@@ -35,49 +35,46 @@ use celeriac_protocol::{TaskMeta, Value};
 use self::chords::Chords;
 use self::options::Options;
 use self::poller::Poller;
-use self::pool::Pool;
 use self::results::Results;
 use self::tables::Layout;
+use super::shared::pool::Pool;
 use crate::chord::{ANONYMOUS, Claim};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, ResultStore, Settings};
 
-pub(super) struct PostgresStore {
+pub(super) struct OrmStore {
     results: Arc<Results>,
     poller: Arc<Poller>,
     chords: Chords,
 }
 
-impl PostgresStore {
+impl OrmStore {
     /// Reads the URL and libpq's environment variables. It connects when it is first used.
     pub(super) fn open(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
         let options = Options::read(url).map_err(|reason| Error::Url { url: url.to_string(), reason })?;
         for setting in &options.address.ignored {
             tracing::warn!("The result store {url} ignores {setting}");
         }
-        let results = Arc::new(Results::new(Pool::new(options, url.to_string()), settings));
+        let (size, timeout) = (options.pool_size, options.query_timeout);
+        let results = Arc::new(Results::new(Pool::new(options, url.to_string(), size, timeout), settings));
         let (poller, chords) = (Poller::new(Arc::clone(&results)), Chords::new(Arc::clone(&results)));
-        Ok(PostgresStore { results, poller, chords })
+        Ok(OrmStore { results, poller, chords })
     }
 
-    /// Runs a read. With `result_backend_always_retry`, an outage makes it retry, unless the store is closed meanwhile.
-    async fn read<T, F>(&self, id: &str, mut operation: impl FnMut() -> F) -> Result<T, Error>
+    async fn read<T, F>(&self, id: &str, operation: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        if !self.results.settings.retry.always {
-            return operation().await;
-        }
-        tokio::select! {
-            answer = self.results.settings.retry.insist(id, operation) => answer,
-            error = self.results.pool.closed() => Err(error),
-        }
+        self.results.pool.read(&self.results.settings.retry, id, operation).await
     }
 }
 
 #[async_trait]
-impl ResultStore for PostgresStore {
+impl ResultStore for OrmStore {
     fn name(&self) -> &'static str {
-        "postgres"
+        match self.results.pool.options.layout {
+            Layout::Django => "django-db",
+            Layout::Celery { .. } => "db+postgresql",
+        }
     }
 
     fn display_url(&self) -> String {

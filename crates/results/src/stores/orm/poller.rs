@@ -1,69 +1,49 @@
 //! Asks for the results of all waiting callers at once. Python's workers send no notifications, and `LISTEN` would not
 //! work behind PgBouncer.
 
-use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::lock::lock;
 use celeriac_protocol::TaskMeta;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::results::Results;
 use super::rows::READY;
 use super::session::Session;
+use crate::stores::shared::poll_task::{OUTAGE_GRACE, PollTask};
 use crate::waiters::{Notice, Waiters};
 use crate::{Error, ResultStore};
 
 const FIRST_DELAY: Duration = Duration::from_millis(5);
 const MAX_DELAY: Duration = Duration::from_millis(250);
-/// How long callers keep waiting while the server is away, so that they outlast its restart.
-const OUTAGE_GRACE: Duration = Duration::from_secs(20);
 const IDS_PER_QUERY: usize = 1000;
 
 pub(super) struct Poller {
     results: Arc<Results>,
     waiters: Arc<Waiters>,
     new_waiter: Notify,
-    /// The polling task holds the sender of this channel, and never sends. So the channel closes when that task ends,
-    /// because nobody waits any more or its tokio runtime is gone.
-    running: Mutex<Option<watch::Receiver<()>>>,
+    task: PollTask,
 }
 
 impl Poller {
     pub(super) fn new(results: Arc<Results>) -> Arc<Self> {
         let (waiters, new_waiter) = (Waiters::polled(), Notify::new());
-        Arc::new(Poller { results, waiters, new_waiter, running: Mutex::default() })
+        Arc::new(Poller { results, waiters, new_waiter, task: PollTask::default() })
     }
 
-    /// Waits for the final state of a task. If the polling task ends meanwhile, this starts it again.
+    /// Waits for the final state of a task.
     pub(super) async fn wait(self: &Arc<Self>, id: &str, store: &dyn ResultStore) -> Result<TaskMeta, Error> {
-        let mut ready = pin!(self.waiters.watch(id).ready(store));
+        let ready = self.waiters.watch(id).ready(store);
         self.new_waiter.notify_one();
-        loop {
-            let mut running = self.start();
-            tokio::select! {
-                biased;
-                answer = &mut ready => return answer,
-                error = self.results.pool.closed() => return Err(error),
-                _ = running.changed() => {}
-            }
+        tokio::select! {
+            biased;
+            answer = self.task.during(ready, || Arc::clone(self).run()) => answer,
+            error = self.results.pool.closed() => Err(error),
         }
     }
 
-    /// Spawns the task that polls, unless it runs. The returned channel closes when that task ends.
-    fn start(self: &Arc<Self>) -> watch::Receiver<()> {
-        let mut running = lock(&self.running);
-        if let Some(running) = running.as_ref().filter(|running| running.has_changed().is_ok()) {
-            return running.clone();
-        }
-        let (alive, receiver) = watch::channel(());
-        tokio::spawn(Arc::clone(self).run(alive));
-        running.insert(receiver).clone()
-    }
-
-    async fn run(self: Arc<Self>, _alive: watch::Sender<()>) {
+    async fn run(self: Arc<Self>) {
         let (mut delay, mut last_answer) = (FIRST_DELAY, Instant::now());
         loop {
             let (ids, start) = (self.waiters.ids(), Instant::now());

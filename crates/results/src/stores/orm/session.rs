@@ -5,24 +5,33 @@ use tokio_postgres::Client;
 
 use super::options::Options;
 use super::tables::Tables;
+use crate::stores::shared::pool::Connect;
 
 /// Dropping it cancels its statement and closes the connection, which rolls back its transaction.
-pub(super) struct Session {
+pub(crate) struct Session {
     connection: client::Session,
     /// The tables as they were when it connected.
     pub(super) tables: Tables,
 }
 
-impl Session {
+impl Connect for Options {
+    type Session = Session;
+
     /// Connects to the URL's first suitable server that has the tables or can create them, or says why none does.
-    pub(super) async fn connect(options: &Options) -> Result<Self, Fault> {
+    async fn connect(&self) -> Result<Session, Fault> {
         let prepare = |connection: client::Session| async move {
-            let tables = Tables::find(&connection.client, &options.layout).await?;
+            let tables = Tables::find(&connection.client, &self.layout).await?;
             Ok(Session { connection, tables })
         };
-        client::Session::connect(&options.address, prepare).await
+        client::Session::connect(&self.address, prepare).await
     }
 
+    fn is_closed(session: &Session) -> bool {
+        session.client().is_closed()
+    }
+}
+
+impl Session {
     pub(super) fn client(&self) -> &Client {
         &self.connection.client
     }
