@@ -68,6 +68,8 @@ struct Inner {
     exported: Option<Arc<Exported>>,
     /// A warning for each task whose queue the workers do not consume by default, because Python tasks go there too.
     missed_tasks: Vec<String>,
+    #[cfg(feature = "postgres")]
+    postgres: Option<builder::postgres::Preset>,
     registry: Registry,
     /// `schedule` is what the builder got. `periodic` has these tasks and those of `#[task]`, after their checks.
     schedule: Declared,

@@ -16,6 +16,7 @@
 //! A program can [register](crate::broker) further brokers. `docs/reference/results.md` lists the result stores with their URLs and features.
 
 pub(crate) mod failover;
+pub(crate) mod missing;
 
 use std::sync::Arc;
 

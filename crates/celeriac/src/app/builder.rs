@@ -1,6 +1,8 @@
 //! Collects the tasks and settings of an app. `assemble.rs` checks them, and creates the app.
 
 mod assemble;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
 
 use std::fmt;
 use std::path::Path;
@@ -44,6 +46,11 @@ pub struct AppBuilder {
     /// The settings of a Python app, from `config_file`.
     exported: Option<Arc<Exported>>,
     reads_environment: bool,
+    /// Whether `broker` was called, even with the default URL.
+    names_broker: bool,
+    /// The URL that `postgres` was given.
+    #[cfg(feature = "postgres")]
+    postgres: Option<String>,
     registry: Registry,
     schedule: Declared,
     /// All functions that `worker` was given, joined into one.
@@ -58,6 +65,9 @@ impl App {
             config: Config::default(),
             exported: None,
             reads_environment: true,
+            names_broker: false,
+            #[cfg(feature = "postgres")]
+            postgres: None,
             registry: Registry::default(),
             schedule: Declared::new(),
             fitting: Arc::new(|worker| worker),
@@ -77,11 +87,17 @@ impl App {
 impl From<&App> for AppBuilder {
     fn from(app: &App) -> Self {
         let Inner { name, shared, exported, registry, schedule, fitting, .. } = &*app.0;
+        let config = &shared.config;
+        #[cfg(feature = "postgres")]
+        let config = app.0.postgres.as_ref().map_or(config, |preset| &preset.stated);
         AppBuilder {
             name: name.clone(),
-            config: shared.config.clone(),
+            config: config.clone(),
             exported: exported.clone(),
             reads_environment: false,
+            names_broker: false,
+            #[cfg(feature = "postgres")]
+            postgres: app.0.postgres.as_ref().map(|preset| preset.url.clone()),
             registry: registry.clone(),
             schedule: schedule.clone(),
             fitting: fitting.clone(),
@@ -93,7 +109,37 @@ impl AppBuilder {
     /// Sets the URL of the broker (`broker_url`): RabbitMQ on this machine by default. [`connect`] lists the
     /// URLs.
     pub fn broker(self, url: impl Into<String>) -> Self {
-        self.config(|config| config.broker_url = url.into())
+        AppBuilder { names_broker: true, ..self }.config(|config| config.broker_url = url.into())
+    }
+
+    /// Makes one PostgreSQL database the app's only server, with the settings that a service needs.
+    ///
+    /// | setting | value |
+    /// |---|---|
+    /// | `broker_url`, `result_backend`, `celeriac_limits_url` | this database |
+    /// | `task_acks_late` | true, so a task of a killed worker runs again |
+    /// | `celeriac_keep_revokes` | true |
+    /// | `worker_concurrency` | 32, and at least the number of CPUs; only the latter if a task is not `async` |
+    ///
+    /// Other calls before or after this one, the environment and the command line take precedence. Only
+    /// `task_acks_late = false` has to come after it, because that is Celery's default and cannot be told from it.
+    ///
+    /// If one of them, such as `-b`, names another PostgreSQL database as the broker, results and limits move along. With
+    /// any other broker they stay in this one.
+    ///
+    /// ```
+    /// let app = celeriac::App::builder("shop").postgres("postgresql://shop@localhost/shop").build()?;
+    /// assert!(app.config().task_acks_late);
+    /// # Ok::<(), celeriac::ConfigError>(())
+    /// ```
+    #[cfg(feature = "postgres")]
+    pub fn postgres(mut self, url: impl Into<String>) -> Self {
+        let url = url.into();
+        let unset = self.postgres.replace(url.clone()).unwrap_or(Config::default().broker_url);
+        if !self.names_broker && self.config.broker_url == unset {
+            self.config.broker_url = url;
+        }
+        self.config(|config| config.task_acks_late = true)
     }
 
     /// Sets the URL of a second broker for events, remote control, mingle and gossip (`celeriac_control_url`).

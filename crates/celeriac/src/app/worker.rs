@@ -18,6 +18,13 @@ impl App {
         if settings.consume_from == self.settings().consume_from {
             self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
+        #[cfg(feature = "postgres")]
+        if let Some(line) = self.0.postgres.as_ref().and_then(|preset| preset.few_slots(registry))
+            && settings.concurrency == self.settings().concurrency
+            && settings.autoscale.is_none()
+        {
+            tracing::warn!("{line}");
+        }
         crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
         shared.policy.exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
         unused::warn(self, &settings);

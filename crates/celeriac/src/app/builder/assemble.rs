@@ -8,12 +8,15 @@ use celeriac_worker::settings::{AppSettings, Policy};
 use celeriac_worker::{Producer, RecoverySettings, Registry, Router, StateType};
 use tokio::sync::OnceCell;
 
+#[cfg(feature = "postgres")]
+use super::postgres::Preset;
 use super::{AppBuilder, TEST_LIMITS};
 use crate::app::queues::tasks_by_queue;
 use crate::app::{App, Inner};
 use crate::client_parts::ClientParts;
+use crate::connect::missing::MissingBroker;
 use crate::schedule::resolve;
-use crate::{ConfigError, connect, environment};
+use crate::{Config, ConfigError, connect, environment};
 
 impl AppBuilder {
     /// Creates the app. Variables such as `CELERIAC_BROKER_URL` take precedence over the program's settings. One with a
@@ -29,7 +32,13 @@ impl AppBuilder {
         if let Some(exported) = &self.exported {
             exported.complete_urls(&mut self.config)?;
         }
-        let transport = connect::transport(&self.config.broker_url)?;
+        #[cfg(feature = "postgres")]
+        self.postgres.as_deref().map_or(Ok(()), Preset::check)?;
+        let is_unset = !self.names_broker && self.config.broker_url == Config::default().broker_url;
+        let transport = match connect::transport(&self.config.broker_url) {
+            Err(_) if is_unset => Arc::new(MissingBroker),
+            opened => opened?,
+        };
         self.build_on(transport, |producer| producer)
     }
 
@@ -51,10 +60,12 @@ impl AppBuilder {
 
     /// Creates the app on this transport instead of `broker_url`. By `fit`, a `TestApp` records the producer's calls.
     pub(crate) fn build_on(
-        self,
+        #[cfg_attr(not(feature = "postgres"), allow(unused_mut))] mut self,
         transport: Arc<dyn Transport>,
         fit: impl FnOnce(Producer) -> Producer,
     ) -> Result<App, ConfigError> {
+        #[cfg(feature = "postgres")]
+        let postgres = self.postgres.take().map(|url| Preset::apply(url, &mut self.config, &self.registry));
         let AppBuilder { name, config, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
         registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
@@ -115,6 +126,8 @@ impl AppBuilder {
             shared: Arc::new(AppSettings::new(config, recovery)),
             exported,
             missed_tasks,
+            #[cfg(feature = "postgres")]
+            postgres,
             registry,
             schedule,
             periodic,
