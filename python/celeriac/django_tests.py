@@ -38,7 +38,7 @@ def change_django(_: Any) -> None:
     note_real_names()
     for name in ("clone_test_db", "destroy_test_db"):
         wrap(BaseDatabaseCreation, name, disconnect_first)
-    imports.install({"celery.app.base": change_celery})
+    imports.install({"celery.app.base": change_celery, f"{__package__}.postgres.results.backend": change_store})
 
 
 def note_real_names() -> None:
@@ -73,6 +73,15 @@ def change_celery(module: Any) -> None:
         setattr(Settings, name, following(getattr(Settings, name)))
     module.Celery.pool = renewed(module.Celery.pool, "_pool", lambda app: app)
     AMQP.producer_pool = renewed(AMQP.producer_pool, "_producer_pool", lambda amqp: amqp.app)
+
+
+def change_store(module: Any) -> None:
+    """The result backend `postgresql://` follows its database too, and refuses calls without a test database."""
+
+    def current_url(backend: Any) -> Any:
+        return followed(backend.url and f"postgresql://{backend.url.partition('://')[2]}")
+
+    module.Backend.current_url = current_url
 
 
 def following(original: Any) -> property:

@@ -13,6 +13,7 @@ from celery.backends.rpc import RPCBackend
 from celery.result import AsyncResult, ResultSet, assert_will_not_block
 
 from .polling import Poller
+from .postgres import Reader
 from .replies import Replies
 from .results import Detached, detach, members, unsubscribed
 from .subscriptions import Subscriber, is_plain_redis
@@ -93,7 +94,7 @@ def _value(result: Any) -> Any:
 
 
 def _watcher(result: Any) -> Watcher:
-    """What waits for outcomes at the backend: by a reply queue, a Redis subscription, or polling."""
+    """What waits for outcomes at the backend: by a reply queue, a Redis subscription, PostgreSQL, or polling."""
     # An id that the store refuses would fail the lookup for all other waiters too.
     if not result.id or not str(result.id).isprintable():
         raise ValueError(f"{result.id!r} is not the id of a task")
@@ -105,4 +106,6 @@ def _watcher(result: Any) -> Watcher:
         if not is_detached:
             raise ValueError("With rpc://, only the sender gets a result. Send the task with celeriac.aio.send().")
         return Replies.of(backend)
+    if hasattr(backend, "shares_broker"):  # the backend is `postgresql://`
+        return Reader.of(backend)
     return Subscriber.of(backend) if is_plain_redis(type(backend)) else Poller.of(backend)

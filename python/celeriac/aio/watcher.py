@@ -1,4 +1,4 @@
-"""The base of `Subscriber`, `Replies` and `Poller`: one thread for each result store tells waiters that tasks ended."""
+"""The base of `Subscriber`, `Replies`, `Reader` and `Poller`: a thread for each store tells waiters of ended tasks."""
 
 from __future__ import annotations
 

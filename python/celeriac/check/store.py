@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Callable
+from contextlib import closing
 from textwrap import shorten
+from time import monotonic
 from typing import Any
 from urllib.parse import unquote, urlsplit
 from uuid import uuid4
@@ -14,6 +16,19 @@ from .redis_rights import Rehearsal
 
 GRANT = "Grant them: the manual's page on security has the least privileges."
 CORRECT = "Check result_backend, its credentials and its TLS options, and that its library is installed."
+SHARE = "Give result_backend the broker's hosts, database and schema."
+#: What the role lacks for the result store in PostgreSQL. It reads only catalogs, so it needs no permission.
+MISSING_IN_POSTGRES = """
+SELECT ARRAY(
+    SELECT 'USAGE on the schema' WHERE NOT has_schema_privilege(own, 'USAGE')
+    UNION ALL SELECT 'EXECUTE on its routines'
+    WHERE EXISTS (SELECT FROM pg_proc WHERE pronamespace = own AND NOT has_function_privilege(oid, 'EXECUTE'))
+    UNION ALL SELECT string_agg(privilege, ' ' ORDER BY privilege) || ' on ' || relname
+    FROM pg_class, unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) AS privilege
+    WHERE relnamespace = own AND relname IN ('result', 'saved_group', 'chord', 'chord_part', 'awaited')
+        AND NOT has_table_privilege(oid, privilege)
+    GROUP BY relname)
+FROM CAST(to_regnamespace('@schema@') AS oid) AS own"""
 #: The most characters of an exception that are shown. An error about sentinels would list every connection pool.
 LONGEST_ERROR = 300
 #: The commands for chords (`celery/backends/redis.py`), with the number of their arguments after the key.
@@ -175,6 +190,36 @@ def examine_django(backend: Any, store: Store, timeout: float) -> None:
     store.add_readable()
 
 
+def examine_postgres(backend: Any, store: Store, timeout: float) -> None:
+    """Uses a connection of its own, because the backend's would install the schema."""
+    from ..postgres import primary, schema
+    from ..postgres.results import errors
+    from ..postgres.results.location import SCHEME
+
+    store.server = backend.as_uri()
+    address = backend.address
+    try:
+        address.check()
+        address.default_timeout = timeout
+        with closing(primary.find(address, has_logged_in=False)) as link:
+            deadline = monotonic() + timeout
+            step, reason, _ = link.call(schema.script("state.sql"), False, False, deadline=deadline)
+            missing = link.call(MISSING_IN_POSTGRES, deadline=deadline)[0] if step == "ready" else []
+    except errors.OF_CONNECTION as error:
+        raise errors.of_store(error) from None
+    store.add("ok", "connection", "connected" if link.process else "connected through a pooler, so callers poll")
+    if step == "ready":
+        store.add_rights("results", missing, "error")
+    elif step == "install":
+        store.add("ok", "schema", f"its first use installs or updates the schema {address.schema}")
+    else:
+        store.add("error", "schema", reason)
+    if not backend.shares_broker():
+        store.add("not_checked", "TLS", "libpq decides on it by sslmode")
+        if SCHEME.match(str(backend.app.conf.broker_write_url)):
+            store.add("warning", "commits", "it is not the broker's schema, so a task's end takes several", SHARE)
+
+
 def examine_by_reading(backend: Any, store: Store, timeout: float) -> None:
     store.server = type(backend).__name__
     backend.get(backend.get_key_for_task(str(uuid4())))
@@ -202,6 +247,7 @@ def examine_other(backend: Any, store: Store, timeout: float) -> None:
 
 #: By the class of the backend, or a base of it.
 KINDS: dict[str, Callable[[Any, Store, float], None]] = {
+    "celeriac.postgres.results.backend.Backend": examine_postgres,
     "celery.backends.base.DisabledBackend": examine_disabled,
     "celery.backends.database.DatabaseBackend": examine_database,
     "celery.backends.elasticsearch.ElasticsearchBackend": examine_by_reading,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import re
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -9,6 +10,7 @@ from urllib.parse import quote, urlencode
 from celery.backends.base import DisabledBackend
 from celery.backends.rpc import RPCBackend
 
+from ..postgres.address import DEFAULTS
 from ..report.tls import redis_parameters
 from ..report.transport_options import sentinel_kwargs
 from ..report.values import Notes
@@ -46,6 +48,8 @@ def result_url(app: Any, notes: Notes) -> str:
     url = ""
     if "celery.backends.redis" in modules:
         url = redis_url(app, backend.connparams, notes)
+    elif "celeriac.postgres.results.backend" in modules:
+        url = postgres_url(backend.address, notes)
     elif "django_celery_results.backends.database" in modules:
         url = django_url(backend, notes)
     elif "celery.backends.database" in modules and backend.url.startswith("postgresql"):
@@ -55,7 +59,7 @@ def result_url(app: Any, notes: Notes) -> str:
             f"result_backend: a Rust program has no {type(backend).__name__} on this server, so it stores no results; "
             "it has Redis, rpc:// and PostgreSQL"
         )
-    elif not type(backend).__module__.startswith(("celery.", "django_celery_results.")):
+    elif not type(backend).__module__.startswith(("celery.", "celeriac.", "django_celery_results.")):
         notes.append(f"result_backend: {type(backend).__name__} is Python code; Rust does what its base class does")
     return url
 
@@ -69,6 +73,16 @@ def any_result_url(app: Any) -> str:
     server = {"host": ANY_HOST, "port": None}
     given = {**(app.conf.redis_backend_use_ssl or {}), **server, **({"hosts": [server]} if is_sentinel else {})}
     return redis_url(app, given, notes=[])
+
+
+def postgres_url(address: Any, notes: Notes) -> str:
+    """The URL has the schema, wherever the app has set that."""
+    if address.problem:
+        notes.append(f"result_backend: it cannot be loaded ({address.problem})")
+        return ""
+    own = copy.copy(address)
+    own.given = {**address.parameters, **({} if address.schema == DEFAULTS["schema"] else {"schema": address.schema})}
+    return str(own.url(mask=None))
 
 
 def sqlalchemy_url(backend: Any, notes: Notes) -> str:

@@ -93,6 +93,12 @@ AIO = Feature("celeriac.aio", ("aio/", "compat/signatures.py"), {
     "celery.result": "_cache _to_remote_traceback",
     "redis.connection": "_sock",
 })  # fmt: skip
+POSTGRES_RESULTS = Feature("results in PostgreSQL", ("postgres/results/",), {
+    "celery.backends.base": "_delete_group _ensure_not_eager _forget _get_result_meta _get_task_meta_for "
+                            "_restore_group _save_group _store_result",
+    "celery.result": "_cache _maybe_set_cache",
+    "celery.utils.functional": "_regen",
+})  # fmt: skip
 CONSUMER_STEPS = Feature("consumer bootsteps", ("steps/",), {
     "celery.app.control": "_request",
     "celery.worker.consumer.gossip": "_call_handlers",
@@ -185,7 +191,7 @@ OPTIONAL = Feature("", ("",), {
     "asyncio.coroutines": "_is_coroutine",
     "asyncio.events": "_local _loop",
     "asyncio.taskgroups": "_is_base_error",
-    "celery.app.amqp": "_producer_pool",
+    "celery.app.amqp": "_producer_pool _retry_publish",
     "celery.backends.database": "_create_tables _update_result",
     "celery.backends.redis": "_set",
     "celery.beat": "_open_schedule",

@@ -9,6 +9,8 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import Any
 
+from ..postgres.results.errors import Unreachable
+
 #: The errors of a connection, by the names that the libraries of stores give them.
 UNREACHABLE = frozenset(
     (
@@ -55,9 +57,9 @@ def can_be_asked(backend: Any) -> bool:
 
 def is_unreachable(error: BaseException) -> bool:
     """Whether the error is an outage, not a lasting fault. Its cause counts too, since Celery wraps errors."""
-    if is_from_replica(error) or is_moved(error):
-        return True
     errors = causes(error)
+    if is_from_replica(error) or is_moved(error) or any(isinstance(one, Unreachable) for one in errors):
+        return True
     names = {cls.__name__ for one in errors for cls in type(one).__mro__}
     if UNREACHABLE.isdisjoint(names) or "AuthenticationError" in names:
         return False

@@ -60,6 +60,8 @@ def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
 
     `store_state` in `backend.py` calls this for every kind of backend, if the state `may_be_outdated`.
     """
+    if hasattr(backend, "shares_broker"):  # the backend is `postgresql://`, whose SQL has this rule
+        return call()
     if connection := reachability.django_connection(backend):  # the backend is django-celery-results
         with sys.modules["django.db.transaction"].atomic(using=connection.alias):
             rows = backend.TaskModel._default_manager.filter(task_id=task_id)

@@ -1,4 +1,4 @@
-"""PostgreSQL as a broker. Importing `celeriac` teaches kombu the schemes `postgresql` and `postgres`.
+"""PostgreSQL as a broker and a result backend. Importing `celeriac` adds the schemes `postgresql` and `postgres`.
 
 It imports neither kombu nor a driver, so it may come before the patches of gevent or eventlet. The files in `sql` are
 the contract with the Rust transport, `crates/postgres`.
@@ -6,7 +6,9 @@ the contract with the Rust transport, `crates/postgres`.
 Each module uses only those that follow it:
 
     move                            the command that moves tasks between brokers
+    statuses, results               what has become of a task, and the result backend
     transactions                    sends in the caller's transaction
+    batches                         sends a workflow in few commits
     transport, channel, revoking    what kombu and `kept_revokes.py` call
     broker                          what the connections of a process share
     commits                         wakes workers after a caller's commit
@@ -27,11 +29,12 @@ from typing import Any
 
 from ..compat import imports
 from ..compat.patch import replace_directly
+from .statuses import status
 from .transactions import setting as _setting
 from .transactions.error import TransactionError
 from .transactions.sending import send_in
 
-__all__ = ["TransactionError", "send_in"]
+__all__ = ["TransactionError", "send_in", "status"]
 
 
 def _register(module: Any) -> None:

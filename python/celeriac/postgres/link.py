@@ -45,6 +45,8 @@ class Link:
         self.server_started = 0.0  # `primary.connect` sets it, so that the probe recognizes a restart
         #: The probe, which `primary.connect` sets: whether the server answers others, but runs no call of this link.
         self.is_forgotten: Callable[[Link], bool] = lambda _: False
+        #: Gets the payload of each notification, if the connection listens between its calls (`results/watch.py`).
+        self.on_notification: Callable[[str], None] | None = None
         try:
             self.log_in(parameters, monotonic() + address.connect_timeout)
         except Failure as failure:
@@ -67,13 +69,15 @@ class Link:
         statement = ("" if sql.startswith("CALL") else ON_PRIMARY) + sql.replace("@schema@", f'"{self.address.schema}"')
         encoded = [encode(value) for value in values]
         try:
-            return self.driver.call(statement, encoded, lambda writes: self.await_server(deadline, writes))
+            row = self.driver.call(statement, encoded, lambda writes: self.await_server(deadline, writes))
         except Failure as failure:
             raise self.judge(failure) from None
         except BaseException:
             # Also after a signal's exception: the next caller must not get this answer.
             self.close()
             raise
+        self.pass_notifications()  # the driver may have read them with the answer
+        return row
 
     def await_server(self, deadline: float, writes: bool) -> None:
         """Waits until the deadline, or until the server has forgotten the call (`crates/postgres/src/link/silence.rs`).
@@ -113,9 +117,29 @@ class Link:
         return Lost(f"The broker {self.address} has failed: {failure}")
 
     def is_open(self) -> bool:
-        """Whether it can take a call. If an idle connection without LISTEN is readable, the server is closing it."""
+        """Whether it can take a call. An idle connection that gets anything but notifications is being closed."""
         # It is not idle if a signal's exception has ended a call before `call` could close it.
-        return self.driver.is_idle() and not wait([self.driver.socket()], 0)
+        while self.driver.is_idle():
+            if not wait([self.driver.socket()], 0):
+                return True
+            if not self.on_notification:
+                break
+            if not self.pass_notifications():  # it was the server's last error, which no later caller would see
+                self.close()
+        return False
+
+    def pass_notifications(self) -> bool:
+        """Whether any have arrived."""
+        if not self.on_notification:
+            return False
+        try:
+            payloads = self.driver.notifications()
+        except Failure:
+            self.close()
+            return False
+        for payload in payloads:
+            self.on_notification(payload)
+        return bool(payloads)
 
     def notifications(self) -> list[str]:
         try:

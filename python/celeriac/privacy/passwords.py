@@ -49,8 +49,21 @@ def hide_in_report(original: Any, app: Any) -> str:
     return f"{hide(head)}{gap}{settings}"
 
 
+def hide_in_url(original: Any, url: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """Older versions of kombu raise for a result backend with several hosts of PostgreSQL."""
+    try:
+        return original(url, *args, **kwargs)
+    except ValueError:
+        return hide(url)
+
+
+def change_settings(module: Any) -> None:
+    wrap(module, "filter_hidden_settings", hide_in_result)
+    wrap(module, "maybe_sanitize_url", hide_in_url)
+
+
 CHANGES = {
     "celery.app.base": lambda module: wrap(module.Celery, "bugreport", hide_in_report),
-    "celery.app.utils": lambda module: wrap(module, "filter_hidden_settings", hide_in_result),
+    "celery.app.utils": change_settings,
     "celery.worker.consumer.connection": lambda module: wrap(module.Connection, "info", hide_in_result),
 }

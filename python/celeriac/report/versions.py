@@ -14,6 +14,7 @@ from ..compat import private_names as features
 IMPORTED = {
     "celeriac.aio": [features.AIO],
     "celeriac.coroutines.awaiting": [features.COROUTINES],
+    "celeriac.postgres.results.backend": [features.POSTGRES_RESULTS],
     "celeriac.resumable.task": [features.RESUMABLE_TASKS, features.QUERYSET_LOOPS, features.SELECT_LOOPS],
 }
 

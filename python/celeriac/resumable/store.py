@@ -117,7 +117,12 @@ class Store:
         if is_write_once and self.backend.get_task_meta(task_id + SUFFIX, cache=False)["status"] != states.PENDING:
             self.remove(task_id)
         # Without a request of its own, Celery would store the current task's children with the record.
-        self.backend.store_result(task_id + SUFFIX, record, states.SUCCESS if is_final else STATE, request=Context())
+        options: dict[str, Any] = {"request": Context()}
+        # PostgreSQL keeps a checkpoint as long as its task, but sees only the tasks of its own queues.
+        is_apart = hasattr(self.backend, "shares_broker") and not self.backend.shares_broker()
+        if not is_final and is_apart and 0 < (self.backend.expires or 0) < LIFETIME:
+            options["expires"] = LIFETIME
+        self.backend.store_result(task_id + SUFFIX, record, states.SUCCESS if is_final else STATE, **options)
         if not is_final and hasattr(self.backend, "expire") and 0 < (self.backend.expires or 0) < LIFETIME:
             try:
                 self.backend.expire(self.backend.get_key_for_task(task_id + SUFFIX), LIFETIME)

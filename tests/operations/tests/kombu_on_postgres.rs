@@ -34,6 +34,11 @@ fn workers_and_tests_of_a_django_project_get_its_transactions() {
     passes("test_projects.py");
 }
 
+#[test]
+fn results_work_with_psycopg2() {
+    passes_on(&Postgres::start(), "test_results.py", &[("DRIVER", "psycopg2".to_owned())]);
+}
+
 mod ci {
     use super::{Postgres, passes, passes_on};
 
@@ -52,6 +57,11 @@ mod ci {
     #[test]
     fn clients_send_and_consume() {
         passes("test_clients.py");
+    }
+
+    #[test]
+    fn results_are_stored_and_awaited() {
+        passes("test_results*.py");
     }
 
     #[test]

@@ -2,9 +2,10 @@
 
 Each module uses only those that follow it:
 
-    status                  tells an unknown task from a waiting or a running one
     backend                 what Celery calls
     chords, details         the results of a chord's header, and what the view `task` shows of a call
-    watch, listener         waits for states, and shares the process's connection among those who wait
-    location, errors        which database it is, and how it fails
+    callers                 the methods that wait for results
+    watch, waiter           the thread that reads for all waits of a process, and the pace of each
+    location                which database it is
+    keys, errors            ids, and failures
 """

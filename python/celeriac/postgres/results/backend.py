@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-import os
-from collections.abc import Callable, Iterable, Iterator
-from functools import cached_property, partial
+from collections.abc import Callable, Iterator
+from functools import partial
 from logging import getLogger
 from typing import Any, TypeVar
 
@@ -18,19 +17,22 @@ from kombu.utils.encoding import bytes_to_str, ensure_bytes
 from kombu.utils.functional import retry_over_time
 
 from ..address import Address
-from ..broker import COLLECTOR, Broker, broker_at
+from ..broker import COLLECTOR, Broker
 from ..drivers.base import Row
 from ..revocation import text_of
 from ..row import MAX_SIZE, Outgoing, batch
-from . import chords, errors, location
-from .details import details_of
+from . import chords, errors
+from .callers import Waiting
+from .details import Details
 from .errors import Unreachable
+from .keys import key_of
+from .location import Location
 
 logger = getLogger(__package__)
 T = TypeVar("T")
 
 
-class Backend(BaseBackend):
+class Backend(Waiting, BaseBackend):
     supports_autoexpire = True
     supports_failure_expires = True
     supports_native_join = True
@@ -43,38 +45,39 @@ class Backend(BaseBackend):
         self.failure_expires = self.prepare_expires(conf.get("result_failure_expires"))
         self.chord_expires = self.prepare_expires(conf.get("result_chord_expires"))
         given = (conf.result_backend_transport_options or {}).get("retry_policy") or {}
-        self.retry_policy = {**type(self).retry_policy, **given}
-        self._broker: Broker | None = None
+        self.retry_policy = {**BaseBackend.retry_policy, **given}
+        self.thread_safe = True  # Celery would otherwise create a backend for each greenlet
+        self.details = Details(app)
+        self.located: Location | None = None
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
 
     # Where it is
 
-    @cached_property
+    def current_url(self) -> str | None:
+        """`django_tests.py` replaces it, so that the store follows the test database."""
+        return self.url  # type: ignore[no-any-return]
+
+    @property
+    def location(self) -> Location:
+        url = self.current_url()
+        if self.located is None or self.located.url != url:
+            self.located = Location(self.app, url)
+        return self.located
+
+    @property
     def address(self) -> Address:
-        return location.store_address(self.app, self.url)
+        return self.location.address
 
     @property
     def broker(self) -> Broker:
         """What this process shares for the store's address. It connects at its first call."""
-        if self._broker is None or self._broker.pid != os.getpid():
-            try:
-                self.address.check()
-            except errors.OF_CONNECTION as error:
-                raise errors.of_store(error) from None
-            self._broker = broker_at(self.address)
-            self._broker.server.users.add(self)  # the connection outlasts those of kombu
-        return self._broker
+        return self.location.broker()
 
     def shares_broker(self) -> bool:
         """Whether the app's broker is the same schema of the same database."""
-        return self._shares_broker
-
-    @cached_property
-    def _shares_broker(self) -> bool:
-        other = location.broker_address(self.app)
-        return other is not None and not self.address.problem and location.is_same_schema(self.address, other)
+        return self.location.shares_broker
 
     def as_uri(self, include_password: bool = False) -> str:
         return self.address.url(mask=None if include_password else "**")
@@ -94,10 +97,7 @@ class Backend(BaseBackend):
             logger.error("%s; trying again in %g s", error, pause := next(pauses))
             return pause
 
-        try:
-            return function()
-        except Unreachable:
-            return retry_over_time(function, Unreachable, errback=report, **self.retry_policy)  # type: ignore[no-any-return]
+        return retry_over_time(function, Unreachable, errback=report, **self.retry_policy)  # type: ignore[no-any-return]
 
     def exception_safe_to_retry(self, exc: Exception) -> bool:
         return isinstance(exc, Unreachable)
@@ -134,10 +134,11 @@ class Backend(BaseBackend):
         meta["task_id"] = bytes_to_str(task_id)
         own = request if getattr(request, "id", None) == task_id else None  # a task can update the state of another
         expires = self.failure_expires if state == states.FAILURE else self.expires
+        expires = options.get("expires", expires)  # `resumable/store.py` sets it
         facts = {"state": text_of(state), "expires": lifetime(expires)}
         if queue := (getattr(own, "delivery_info", None) or {}).get("routing_key"):
             facts["queue"] = text_of(queue)
-        details = details_of(self.app, own, options.get("error"))
+        details = self.details.of(own, options.get("error"))
         if details and not getattr(own, "hostname", None):  # it has not run, like the body of a chord that fails
             facts["adds_details"] = True
         self.write(self.row("state", task_id, meta, details, **facts))
@@ -152,10 +153,14 @@ class Backend(BaseBackend):
 
     def _get_task_meta_for(self, task_id: Any) -> dict[str, Any]:
         encoded = self.read(task_id)
-        return self.decode_result(encoded) if encoded else {"status": states.PENDING, "result": None}  # type: ignore[no-any-return]
+        return self.decode_result(encoded) if encoded else {"status": states.PENDING, "result": None}
 
     def task_result_exists(self, task_id: Any) -> bool:
         return self.read(task_id) is not None
+
+    def status_of(self, task_id: Any) -> str | None:
+        """`celeriac.postgres.status` describes it."""
+        return self.call("SELECT @schema@.status_of($1)", key_of(task_id))[0]  # type: ignore[no-any-return]
 
     # Groups
 
@@ -241,20 +246,7 @@ class Backend(BaseBackend):
             logger.exception("Chord callback for %r raised: %r", request.group, error)
             self.chord_error_from_stack(body, ChordError(f"Callback error: {error!r}"))
 
-    # Waiting
-
-    def get_many(self, task_ids: Iterable[Any], timeout: float | None = None, **options: Any) -> Iterator[Any]:
-        for task_id in task_ids:
-            yield task_id, self.wait_for(task_id, timeout, interval=0.01)
-
-
-def key_of(name: Any) -> str:
-    """The id of a task or a group as PostgreSQL can store it."""
-    if not name:
-        raise ValueError(f"The id of a task or a group must not be empty, unlike {name!r}")
-    return text_of(bytes_to_str(name))
-
 
 def lifetime(seconds: Any) -> float | None:
     """As on Redis, 0 is no end."""
-    return float(seconds) or None if seconds else None
+    return float(seconds or 0) or None

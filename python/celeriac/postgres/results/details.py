@@ -1,12 +1,16 @@
-"""The *details* of a state (`sql/results/writes.sql`): what the view `task` shows of a call, whatever the serializer."""
+"""The *details* of a state (`sql/results/writes.sql`): what the view `task` shows of a call."""
 
 from __future__ import annotations
 
+import json
+import re
 from typing import Any
 
 from celery.app import amqp
 from kombu.utils.encoding import safe_repr
 from kombu.utils.json import JSONEncoder
+
+from ..revocation import text_of
 
 #: The longest JSON of `args`, and of `kwargs`.
 MAX_ARGUMENTS = 8192
@@ -16,38 +20,47 @@ TEXTS = ("task", "parent_id", "root_id", "group", "argsrepr", "kwargsrepr")
 to_json = JSONEncoder(allow_nan=False, separators=(",", ":")).encode
 
 
-def details_of(app: Any, request: Any, error: BaseException | None) -> bytes:
-    """They are empty if nothing is known."""
-    fields: dict[str, Any] = {}
-    arguments = ""
-    if request is not None:
-        fields = {name: value for name in TEXTS if type(value := getattr(request, name, None)) is str}
-        if type(retries := getattr(request, "retries", None)) is int:
-            fields["retries"] = retries
-        if type(worker := getattr(request, "hostname", None)) is str:
-            fields["worker"] = worker
-        if (shown := fields.get("argsrepr")) and isinstance(args := getattr(request, "args", None), (list, tuple)):
-            # JSON has made a list of the sender's tuple.
-            arguments = member("args", tuple(args) if shown[0] == "(" else list(args), shown, app.amqp.argsrepr_maxsize)
-        if (shown := fields.get("kwargsrepr")) and isinstance(kwargs := getattr(request, "kwargs", None), dict):
-            arguments += member("kwargs", kwargs, shown, app.amqp.kwargsrepr_maxsize)
-    if error is not None:
-        fields["error"] = storable(safe_repr(error)[:MAX_ERROR])
-    return f"{to_json(fields)[:-1]}{arguments}}}".encode() if fields else b""
+class Details:
+    def __init__(self, app: Any) -> None:
+        self.app = app
+        self.levels = app.conf.get("task_repr_maxlevels", 3)  # since Celery 5.6
 
+    def of(self, request: Any, error: BaseException | None) -> bytes:
+        """They are empty if nothing is known."""
+        fields: dict[str, Any] = {}
+        arguments = ""
+        if request is not None:
+            fields = {name: value for name in TEXTS if type(value := getattr(request, name, None)) is str}
+            if type(retries := getattr(request, "retries", None)) is int:
+                fields["retries"] = retries
+            if type(worker := getattr(request, "hostname", None)) is str:
+                fields["worker"] = worker
+            if (shown := fields.get("argsrepr")) and isinstance(args := getattr(request, "args", None), (list, tuple)):
+                args = tuple(args) if shown[0] == "(" else list(args)  # JSON has made a list of the sender's tuple
+                arguments = self.member("args", args, shown, self.app.amqp.argsrepr_maxsize)
+            if (shown := fields.get("kwargsrepr")) and isinstance(kwargs := getattr(request, "kwargs", None), dict):
+                arguments += self.member("kwargs", kwargs, shown, self.app.amqp.kwargsrepr_maxsize)
+        if error is not None:
+            fields["error"] = text_of(safe_repr(error)[:MAX_ERROR])
+        if not fields:
+            return b""
+        text = f"{to_json(fields)[:-1]}{arguments}}}"
+        if "\\ud" in text and (lone := [name for name, value in json.loads(text).items() if has_lone_surrogate(value)]):
+            text = to_json({name: value for name, value in json.loads(text).items() if name not in lone})
+        return text.encode()
 
-def member(name: str, value: Any, shown: str, room: int) -> str:
-    """`,"name":JSON`, or nothing if the sender has hidden a part of the value, or if it has no short JSON."""
-    if not value:
-        return f',"{name}":{"{}" if name == "kwargs" else "[]"}' if shown in ("()", "[]", "{}") else ""
-    try:
-        # `fast/reprs.py` replaces this function.
-        if amqp.saferepr(value, room) != shown or ("..." in shown and not may_fit(value)):
+    def member(self, name: str, value: Any, shown: str, room: int) -> str:
+        """`,"name":JSON`, or nothing if the sender has hidden a part of the value, or if it has no short JSON."""
+        if not value:
+            return f',"{name}":{"{}" if name == "kwargs" else "[]"}' if shown in ("()", "[]", "{}") else ""
+        try:
+            # `fast/reprs.py` replaces this function.
+            if amqp.saferepr(value, room, self.levels) != shown or ("..." in shown and not may_fit(value)):
+                return ""
+            text = to_json(value)
+        except Exception:  # pickle carries any value
             return ""
-        text = to_json(value)
-    except Exception:  # pickle carries any value
-        return ""
-    return f',"{name}":{text}' if len(text) <= MAX_ARGUMENTS else ""
+        return f',"{name}":{text}' if len(text) <= MAX_ARGUMENTS else ""
 
 
 def may_fit(value: Any) -> bool:
@@ -64,6 +77,6 @@ def may_fit(value: Any) -> bool:
     return True
 
 
-def storable(text: str) -> str:
-    """`jsonb` refuses a lone surrogate."""
-    return text.encode(errors="backslashreplace").decode()
+def has_lone_surrogate(value: Any) -> bool:
+    """`jsonb` refuses it, and the view would then show none of the details."""
+    return re.search("[\ud800-\udfff]", json.dumps(value, ensure_ascii=False)) is not None

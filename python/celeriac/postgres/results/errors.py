@@ -20,5 +20,6 @@ class Unreachable(OperationalError):
 
 def of_store(error: Exception) -> Exception:
     """The store's error for one in `OF_CONNECTION`."""
-    kind = Unreachable if isinstance(error, Lost) else ImproperlyConfigured if isinstance(error, Refused) else BackendError
-    return kind(BROKER.sub("result store", str(error)))  # type: ignore[no-any-return]
+    text = BROKER.sub("result store", str(error))
+    kind: type[Exception] = ImproperlyConfigured if isinstance(error, Refused) else BackendError
+    return Unreachable(text) if isinstance(error, Lost) else kind(text)

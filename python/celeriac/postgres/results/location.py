@@ -2,33 +2,59 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import Any
 
 from kombu import Connection
 
 from ..address import Address, warn_once
+from ..broker import Broker, broker_at
+from . import errors
 
 #: Those of `result_backend_transport_options` that apply. The results of a chord are always in order.
 OPTIONS = ("schema", "retry_policy", "result_chord_ordered")
+#: The URL that `django_tests.py` gives in place of the real database's.
+NOWHERE = "memory://"
 SCHEME = re.compile(r"postgres(ql)?(\+\w+)?://", re.IGNORECASE)
 
 
+class Location:
+    """Where a store is. Nothing here connects."""
+
+    def __init__(self, app: Any, url: str | None) -> None:
+        self.url = url
+        own, other = store_address(app, url), broker_address(app)
+        self.shares_broker = other is not None and not own.problem and is_same_schema(own, other)
+        #: It is the broker's own if both log in alike, so that they share a connection.
+        self.address = other if other and self.shares_broker and other.parameters == own.parameters else own
+        self.known: Broker | None = None
+
+    def broker(self) -> Broker:
+        if self.known is None or self.known.pid != os.getpid() or self.known.server.is_retired:
+            try:
+                self.address.check()
+            except errors.OF_CONNECTION as error:
+                raise errors.of_store(error) from None
+            self.known = broker_at(self.address)
+        return self.known
+
+
 def store_address(app: Any, url: str | None) -> Address:
-    """It is the broker's own if both log in alike, so that they share a connection."""
     options = app.conf.result_backend_transport_options or {}
     for name in options:
         if name not in OPTIONS:
             warn_once(f"PostgreSQL ignores {name} of result_backend_transport_options; it has {', '.join(OPTIONS)}")
+    # Of `postgresql+psycopg://`, Celery passes on only what follows the plus.
     client = Connection(
-        url or "postgresql://",
+        f"postgresql://{(url or '').partition('://')[2]}",
         transport_options={"schema": options.get("schema")},
         connect_timeout=app.conf.broker_connection_timeout,
     )
-    own: Address = client.transport.address
-    broker = broker_address(app)
-    is_same = broker and not own.problem and (broker.parameters, broker.schema) == (own.parameters, own.schema)
-    return broker if broker and is_same else own
+    address: Address = client.transport.address
+    if url == NOWHERE:
+        address.problem = "this test of Django has no test database; let it name that in `databases`"
+    return address
 
 
 def broker_address(app: Any) -> Address | None:
