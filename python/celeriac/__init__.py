@@ -9,6 +9,7 @@ from .confirmed_calls import install as _confirm_calls
 from .django_tests import install as _follow_tests
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
+from .postgres.batches.workflows import install as _batch_workflows
 from .privacy import install as _keep_secrets
 
 __version__ = "0.7.0"
@@ -16,6 +17,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _add_postgres()
 _await_coroutines()
+_batch_workflows()
 _confirm_calls()
 _declare_broadcasts()
 _follow_tests()

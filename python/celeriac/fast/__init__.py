@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from .. import wire
 from ..compat import installed, policy
+from ..compat.own_settings import own_flag, own_setting
 from ..compat.patch import Unavailable
 from ..compat.private_names import FAST_PATHS, Feature
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings, stacks
@@ -20,6 +21,9 @@ from .path import FastPath
 
 if TYPE_CHECKING:
     from .deferred import Deferred
+
+#: Whether this process has been given its fast paths, as a worker or as a sender.
+is_installed = False
 
 
 def before_fork(worker: Any) -> None:
@@ -53,6 +57,8 @@ def prepare(app: Any) -> None:
 
 def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
     """Installs the fast paths that apply. The messenger gets the state of each, now and after every change."""
+    global is_installed
+    is_installed = True
     paths: dict[str, FastPath] = {}
 
     def on_change() -> None:
@@ -71,6 +77,20 @@ def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
             path.state = f"off: {error!r}"
     on_change()
     return paths
+
+
+def install_for_sender(app: Any) -> None:
+    """Installs the two that save most when a process sends groups in batches (`postgres/batches`)."""
+    global is_installed
+    if is_installed:
+        return
+    is_installed = True
+    for name, install_one in ("repr", reprs.install), ("publishing", publishing.skip_declared):
+        with suppress(Exception):  # as in `install`
+            require_allowed(app, name)
+            # Outside of a worker, no messenger has resolved the policy.
+            if own_flag(app, "celeriac_fast_paths", own_setting(app, "celeriac_delivery") != "celery"):
+                install_one(app, FastPath(lambda: None))
 
 
 def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:

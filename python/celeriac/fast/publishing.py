@@ -22,22 +22,12 @@ def install(app: Any, path: FastPath) -> None:
     for owner in (Producer, amqp.Message, serialization.GenericContent):
         require_stock(owner)  # raises `Unavailable` if the app has patched it
     # The functions that the code below skips. Once the app patches one of them, `path.runs()` is false.
-    path.bypasses(messaging, "maybe_declare")
-    path.bypasses(common, "_maybe_declare")
     path.bypasses(serialization, "dumps", "_write_table", "_write_item")
     path.bypasses(Exchange, "__init__", "as_dict")
     path.bypasses(abstract.Object, "__init__")
     require_stock(Exchange, "__copy__")
     default, settings_of = copy(Exchange("")), attrgetter(*dict(Exchange.attrs))
     default_settings = settings_of(default)
-
-    def maybe_declare(self: Any, entity: Any, *args: Any, **kwargs: Any) -> Any:
-        """kombu copies the queue and its exchange before it finds that this connection has declared them."""
-        if type(entity) is Queue and entity.can_cache_declaration and path.runs():
-            connection = self.channel.connection
-            if connection and hash(entity) in connection.client.declared_entities:
-                return False
-        return original_declare(self, entity, *args, **kwargs)
 
     def _serialize_properties(self: Any) -> Any:
         if path.runs():
@@ -56,6 +46,22 @@ def install(app: Any, path: FastPath) -> None:
         return original_copy(self)
 
     amqp_sends.install(path)  # speeds up py-amqp's writes and its reads of confirms
+    skip_declared(app, path)
     original_copy = replace_directly(Exchange, __copy__)  # like `replace`, but visible in tracebacks
-    original_declare = replace(Producer, maybe_declare)  # patches the method of that name
     original_serialize = replace(amqp.Message, _serialize_properties)
+
+
+def skip_declared(app: Any, path: FastPath) -> None:
+    path.bypasses(messaging, "maybe_declare")
+    path.bypasses(common, "_maybe_declare")
+    original = Producer.maybe_declare  # another thread may send while this one patches
+
+    def maybe_declare(self: Any, entity: Any, *args: Any, **kwargs: Any) -> Any:
+        """kombu copies the queue and its exchange before it finds that this connection has declared them."""
+        if type(entity) is Queue and entity.can_cache_declaration and path.runs():
+            connection = self.channel.connection
+            if connection and hash(entity) in connection.client.declared_entities:
+                return False
+        return original(self, entity, *args, **kwargs)
+
+    replace(Producer, maybe_declare)  # patches the method of that name

@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import math
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from logging import getLogger
@@ -33,7 +34,8 @@ NO_PRIORITIES = (
 #: How long an ending process tries to return its messages.
 EXIT_TIMEOUT = 5.0
 
-#: Set during a send in the app's own transaction: the `transactions.call.Call` that collects the messages for it.
+#: What stores this context's messages later, such as a `transactions.call.Call` or a `batches.batch.Batch`. It is
+#: offered each by `take(broker, message)`, and the result store's writes by `take_writes(backend, writes)`.
 COLLECTOR: ContextVar[Any] = ContextVar("collector", default=None)
 
 brokers: dict[tuple[Any, ...], Broker] = {}
@@ -66,19 +68,24 @@ class Broker:
 
     def send(self, message: Outgoing, timeout: float | None = None) -> int:
         """Returns the number of queues that have the message on disk."""
-        if (call := COLLECTOR.get()) and call.take(self, message):  # the app's transaction stores it
+        if (call := COLLECTOR.get()) and call.take(self, message):  # the collector stores it
             return 0
-        deadline = monotonic() + timeout if timeout else math.inf
+        return self.send_all([message], monotonic() + timeout if timeout else math.inf)
+
+    def send_all(self, rows: Sequence[Outgoing], deadline: float = math.inf, receipt: int | None = None) -> int:
+        """Stores messages and writes in one commit, and returns the number of copies. A `receipt` does so only once."""
         self.catch_up()
-        (copies,), reached = self.server.call("CALL @schema@.send_all($1, $2)", *batch([message]), deadline=deadline)
-        if copies < 0:  # the exchange does not exist
-            raise NotFound(f"no exchange {message.facts['exchange']}")
+        parameters = batch(rows if receipt is None else [rows[0].but(once=receipt), *rows[1:]])
+        copies, reached = self.server.call("CALL @schema@.send_all($1, $2)", *parameters, deadline=deadline)
+        if -1 in copies:  # the exchange does not exist
+            raise NotFound(f"no exchange {rows[copies.index(-1)].facts['exchange']}")
+        prioritized = [one.facts for one in rows if one.facts.get("priority") and "task_id" in one.facts]
         for queue in reached:  # consumers in this process poll at once; an empty name stands for all queues
             if self.owner.wake(queue):
                 self.poller.hurry()
-            if message.facts.get("priority") and "task_id" in message.facts and queue:
+            if queue and any(facts["exchange"] or facts["routing_key"] == queue for facts in prioritized):
                 self.check_priorities(queue, deadline)
-        return int(copies)
+        return int(sum(copies))
 
     def catch_up(self) -> None:
         """Makes the declarations that callers in transactions have left for later. kombu counts them as made."""

@@ -65,6 +65,11 @@ mod ci {
     }
 
     #[test]
+    fn workflows_are_sent_in_batches() {
+        passes("test_batches.py");
+    }
+
+    #[test]
     fn clients_outlast_faults() {
         passes("test_faults.py");
     }

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial, wraps
 from time import monotonic, sleep
@@ -18,6 +19,7 @@ from celery import Celery, _state
 from kombu.exceptions import LimitExceeded
 
 from ...compat.brokers import described
+from ..batches.writes import may_travel
 from ..broker import COLLECTOR, Broker, broker_at
 from ..errors import Overdue
 from ..row import MAX_SIZE, Outgoing, batch
@@ -30,14 +32,17 @@ from .error import TransactionError
 #: Base64 passes all drivers and encodings unchanged. By the SQL comment, resumable tasks recognize this as a write.
 INSERT = """/* celeriac sends tasks */ SELECT encode(convert_to(@schema@.send_in(
     convert_from(decode(CAST(%s AS text), 'base64'), 'UTF8'), decode(CAST(%s AS text), 'base64')), 'UTF8'), 'base64')"""
+#: An id that Celery has drawn.
+RANDOM_ID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}")
 
 
 class Call:
     def __init__(self, app: Any, task: Any = None, is_optional: bool = False) -> None:
         """`task` is set if its `delay_on_commit` makes the call. With `is_optional`, Celery can send it later."""
-        self.task, self.is_optional = task, is_optional
+        self.app, self.task, self.is_optional = app, task, is_optional
         self.broker = broker_of(app.pool.connection)
-        self.destination = Destination(self.broker)  # checks that the transaction can write to this broker
+        #: Checks that the transaction can write to this broker.
+        self.destination = Destination(self.broker, may_be_workflow=task is None)
         self.parent_id = running_task_id()
         #: How many calls of `send_task` are under way. Signal receivers and routers run within the first.
         self.depth = 0
@@ -91,16 +96,27 @@ class Call:
         self.require_own(broker)
         if self.delay:
             message = self.delay.apply(message, self.destination.now)
-        self.size += len(message.envelope) + len(message.body)
-        if self.size > MAX_SIZE:
-            raise TransactionError(f"The messages of one call can have {MAX_SIZE} bytes in all")
         # The message carries the exchange's type and bindings if the transaction may not see them in the database.
         declared = broker.topology.facts_of(message.facts["exchange"], self.destination.has_snapshot)
-        self.rows.append(message.but(**declared))
+        self.add(message.but(**declared))
         return True
 
-    def take_writes(self, backend: Any, writes: list[Outgoing]) -> bool:
-        return False
+    def take_writes(self, backend: Any, writes: Sequence[Outgoing]) -> bool:
+        """Returns whether it keeps these writes for the insert. If not, the result store uses its own connection."""
+        if not (self.is_own() and self.destination.can_store and may_travel(self.app, backend, writes)):
+            return False
+        # The app may use an id of its own again. A worker that wrote its row would wait until this transaction ends.
+        if not all(RANDOM_ID.fullmatch(write.facts["id"]) for write in writes):
+            return False
+        for write in writes:
+            self.add(write)
+        return True
+
+    def add(self, row: Outgoing) -> None:
+        self.size += len(row.envelope) + len(row.body)
+        if self.size > MAX_SIZE:
+            raise TransactionError(f"The messages of one call can have {MAX_SIZE} bytes in all")
+        self.rows.append(row)
 
     def require_own(self, broker: Broker) -> None:
         if broker is not self.broker:
@@ -123,7 +139,7 @@ class Call:
             )
         self.is_stored = True
         queues = set(answer["queues"])  # `prioritized` has those for which `check_priorities` has run
-        for queue in queues - self.broker.prioritized if any(one.facts["priority"] for one in self.rows) else ():
+        for queue in queues - self.broker.prioritized if any(one.facts.get("priority") for one in self.rows) else ():
             self.broker.chores.add(("priorities", queue), partial(self.broker.check_priorities, queue))
         self.broker.commits.watch(answer["transaction"], queues, self.events)
 

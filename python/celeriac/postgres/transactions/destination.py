@@ -30,16 +30,26 @@ QUESTION = f"""{ON_PRIMARY}SELECT {IDENTITY}, pg_is_in_recovery(), current_setti
         has_table_privilege(to_regclass('@schema@.message'), 'SELECT')
         AND has_table_privilege(to_regclass('@schema@.message'), 'UPDATE')
     END"""
+#: Whether the role has what the writes of a workflow need besides. Without that, it can still send.
+MAY_STORE = """CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE') THEN
+    (SELECT bool_and(has_table_privilege(to_regclass('@schema@.' || name), privilege) IS TRUE)
+        FROM unnest(ARRAY['chord', 'result', 'saved_group']) AS name,
+            unnest(ARRAY['SELECT', 'INSERT', 'UPDATE']) AS privilege)
+    AND (SELECT bool_and(has_function_privilege(to_regproc('@schema@.' || name), 'EXECUTE') IS TRUE)
+        FROM unnest(ARRAY['in_seconds', 'open_until', 'write', 'write_chord']) AS name)
+END"""
 
 
 class Destination:
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, may_be_workflow: bool = False) -> None:
         self.broker, self.address = broker, broker.server.address
-        self.question = self.in_schema(QUESTION)
+        self.question = self.in_schema(f"{QUESTION}, {MAY_STORE if may_be_workflow else 'false'}")
         #: Whether the transaction cannot see what others have committed since its start.
         self.has_snapshot = False
         #: Whether it can update its messages without risk. Under a snapshot, a conflict could fail the commit.
         self.can_update = False
+        #: Whether it can prepare a workflow in the result store.
+        self.can_store = False
         #: The server's time at its answer, in seconds since 1970.
         self.now = 0.0
 
@@ -76,6 +86,7 @@ class Destination:
     def check(self, answer: Any) -> None:
         # psycopg 3 gives the texts of a database without an encoding as bytes.
         answer = [value.decode() if isinstance(value, bytes) else value for value in answer]
+        self.can_store = bool(answer.pop())
         started, database, is_replica, is_read_only, self.has_snapshot, role, self.now, has_rights, may_update = answer
         self.can_update = bool(may_update) and not self.has_snapshot
         if is_replica:

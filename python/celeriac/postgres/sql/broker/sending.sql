@@ -8,6 +8,7 @@
 --   stamps             as for stamp_keys
 --   is_result          it is the reply to a task
 --   kind, bindings     what the sender declares of the exchange, but the database may not show yet: pairs of a queue and a key
+--   once               only the first has it, and only for send_all: a negative number, which becomes the batch's receipt
 --   write              it is no message, but a write to the result store (`results/writes.sql`)
 
 -- The queues that get a message, or NULL if the exchange does not exist.
@@ -54,7 +55,11 @@ END
 $$;
 
 -- Stores a copy of a message in each of its queues, and returns them like route. It only inserts, and locks nothing.
-CREATE OR REPLACE FUNCTION @schema@.enqueue(_facts jsonb, _envelope bytea, _body bytea) RETURNS text[] LANGUAGE plpgsql AS $$
+--
+-- If other data _commits_too, the row names its transaction for `limits/unique.sql`, since a claim replaces its xmin. No reader gets
+-- that header.
+CREATE OR REPLACE FUNCTION @schema@.enqueue(_facts jsonb, _envelope bytea, _body bytea, _commits_too boolean DEFAULT false) RETURNS text[]
+LANGUAGE plpgsql AS $$
 DECLARE
     targets text[] := @schema@.destinations(_facts);
     task text := @schema@.id_key(_facts ->> 'task_id');
@@ -79,9 +84,9 @@ BEGIN
             INSERT INTO @schema@.transient_message (queue, expires_at, envelope, body) VALUES (
                 target, clock_timestamp() + coalesce(known.message_ttl, greatest(known.expires, interval '1 day')), _envelope, _body);
         ELSE
-            INSERT INTO @schema@.message (id, queue, priority, due_at, task_id, stamps, envelope, body) OVERRIDING SYSTEM VALUE VALUES (
+            INSERT INTO @schema@.message (id, queue, priority, due_at, task_id, stamps, added_headers, envelope, body) OVERRIDING SYSTEM VALUE VALUES (
                 @schema@.new_id(), target, @schema@.urgency(coalesce((_facts -> 'priority')::integer, 0), known.max_priority, _facts ->> 'order'),
-                due, task, stamp_keys, _envelope, _body);
+                due, task, stamp_keys, CASE WHEN _commits_too THEN jsonb_build_object('celeriac_xid', pg_current_xact_id()) END, _envelope, _body);
         END IF;
     END LOOP;
     RETURN targets;
@@ -90,7 +95,7 @@ $$;
 
 -- Stores a batch. It answers for each message with the number of its queues, or -1 if its exchange does not exist. `urgent` has
 -- those of the `reached` queues whose workers are to be woken, and `results` the keys of the tasks with new states.
--- _run is as for write_state.
+-- _run is as for write_state. It is empty in a caller's transaction, and NULL in one that has nothing but the batch.
 CREATE OR REPLACE FUNCTION @schema@.apply_batch(
     _messages jsonb, _bytes bytea, _run jsonb, OUT copies integer[], OUT reached text[], OUT urgent text[], OUT results text[]
 ) LANGUAGE plpgsql AS $$
@@ -120,7 +125,7 @@ BEGIN
             END IF;
             CONTINUE;
         END IF;
-        targets := @schema@.enqueue(facts, envelope, body);
+        targets := @schema@.enqueue(facts, envelope, body, _run IS NOT NULL);
         copies := copies || coalesce(cardinality(targets), -1);
         IF NOT targets <@ reached THEN
             reached := reached || targets;
@@ -134,15 +139,36 @@ END
 $$;
 
 -- Sends a batch in a transaction of its own. `reached` has names as for a wakeup, so that a sender can wake its own consumers.
+-- A batch with the fact "once" is stored whole or not at all, and its repetition stores nothing.
 CREATE OR REPLACE PROCEDURE @schema@.send_all(
     _messages text, _bytes bytea, INOUT copies integer[] DEFAULT NULL, INOUT reached text[] DEFAULT NULL
 ) LANGUAGE plpgsql AS $$
 DECLARE
+    messages jsonb := _messages;
+    once bigint := messages -> 0 -> 'once';
     sent record;
 BEGIN
     CALL @schema@.sweep_if_due();
     CALL @schema@.next_transaction(true);
-    sent := @schema@.apply_batch(_messages::jsonb, _bytes, NULL);
+    IF once IS NOT NULL THEN
+        -- This waits for an earlier attempt that is still under way.
+        INSERT INTO @schema@.receipt VALUES (once, now() + interval '1 day', false) ON CONFLICT DO NOTHING;
+        IF NOT FOUND THEN
+            SELECT '{}', '{""}' INTO copies, reached;
+            RETURN;
+        END IF;
+    END IF;
+    -- Workers may be counting the first parts, and lock their chords before any other row.
+    IF messages @> '[{"write": "chord"}]' THEN
+        PERFORM FROM @schema@.chord WHERE id = ANY (ARRAY(
+            SELECT @schema@.id_key(facts ->> 'id') FROM jsonb_array_elements(messages) AS facts WHERE facts ->> 'write' = 'chord'))
+        ORDER BY id FOR UPDATE;
+    END IF;
+    sent := @schema@.apply_batch(messages, _bytes, NULL);
+    IF once IS NOT NULL AND -1 = ANY (sent.copies) THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            'there is no exchange %s', messages -> array_position(sent.copies, -1) - 1 ->> 'exchange');
+    END IF;
     copies := sent.copies;
     reached := @schema@.wakeup_names(sent.reached);
     CALL @schema@.commit_and_wake(@schema@.wakeup_names(sent.urgent));
@@ -165,7 +191,7 @@ BEGIN
             RETURN json_build_object(CASE WHEN has_snapshot THEN 'unseen' ELSE 'missing' END, facts ->> 'exchange');
         END IF;
     END LOOP;
-    sent := @schema@.apply_batch(messages, _bytes, NULL);
+    sent := @schema@.apply_batch(messages, _bytes, '{}');
     RETURN json_build_object('transaction', pg_current_xact_id()::text, 'queues', sent.reached);
 END
 $$;
