@@ -281,8 +281,22 @@ pub struct Taken {
     pub is_redelivered: bool,
     /// The time since it reached a worker.
     pub waited: f64,
+    /// The header by which its broker would flag it as revoked. Only a store in the broker's database knows that.
+    #[serde(default)]
+    pub revoked: Option<String>,
+    /// Set if it has come from a broker in the store's own schema.
+    #[serde(default)]
+    pub origin: Option<Origin>,
     #[serde(skip)]
     pub message: Bytes,
+}
+
+/// The row that an entry has been. The fields are as in a [`HeldRow`].
+#[derive(Debug, Deserialize)]
+pub struct Origin {
+    pub database: String,
+    pub schema: String,
+    pub row: i64,
 }
 
 /// The counts of a source's entries.

@@ -24,6 +24,7 @@
 //! |---|---|
 //! | A worker dies before it acknowledges what it has stored. | The store recognizes the redelivery by the message's random id. A message without one runs twice. |
 //! | The same, with the broker in the store's database. | One transaction stores the message and deletes its row. |
+//! | A late task ends after its permit, with broker, results and store in one schema. | Its end commits only while it has the permit, and deletes the message. |
 //! | A reply is lost. | The next exchange lists all permits of the worker. The store takes back the others. |
 //! | A request arrives late. | It has a lower number than the last one, and is ignored. |
 //! | The store is away, or its clock is set. | Leases age by at most [`MAX_STEP`] between two exchanges. |
@@ -52,8 +53,8 @@ mod store;
 
 pub use self::broker::Broker;
 pub use self::exchange::{
-    Backlog, Exchange, Hold, HoldState, LEASE, MAX_STEP, Offer, RETRY_GAP, Reply, Rule, Source, Taken,
-    Verdict, Want,
+    Backlog, Exchange, Hold, HoldState, LEASE, MAX_STEP, Offer, Origin, RETRY_GAP, Reply, Rule, Source,
+    Taken, Verdict, Want,
 };
 pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters, SCOPE};
 pub use self::listing::{Entry, Lane, Listing, Lock, Query};

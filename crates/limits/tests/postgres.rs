@@ -1,5 +1,6 @@
 //! What only the store in PostgreSQL has to do.
 
+mod beside;
 mod edits;
 mod moves;
 mod random;

@@ -4,6 +4,7 @@ mod brokers;
 mod defaults;
 mod faults;
 mod moves;
+mod one_database;
 mod operation;
 mod tasks;
 mod unique;

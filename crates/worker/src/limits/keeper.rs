@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use celeriac_broker::backoff::{Backoff, random};
 use celeriac_broker::lock::lock;
+use celeriac_broker::revocation::REVOKED_HEADER;
 use celeriac_broker::{Delivery, Envelope};
 use celeriac_limits::{Client, Exchange, HoldState, Reply, Source, Taken};
 use tokio::sync::Notify;
@@ -288,7 +289,10 @@ impl Keeper<'_> {
         // The permit keeps a copy of the message, so that `reject` can send it if the task is rejected.
         let kept = has_dead_letters.then(|| (queue.clone(), taken.message.clone()));
         match Envelope::decode(taken.message) {
-            Ok(Envelope { message, exchange, routing_key, redelivered, .. }) => {
+            Ok(Envelope { mut message, exchange, routing_key, redelivered, .. }) => {
+                if let Some(flag) = taken.revoked {
+                    message.headers.insert(REVOKED_HEADER, flag);
+                }
                 let redelivered = redelivered || taken.is_redelivered;
                 let delivery = Delivery { tag: 0, redelivered, exchange, routing_key, queue, message };
                 Some((delivery, permits.add(taken.hold, kept), taken.waited, taken.source.task))

@@ -71,6 +71,7 @@ END LOOP;
 @include limits/rates.sql
 @include limits/passing.sql
 @include limits/lanes.sql
+@include limits/messages.sql
 @include limits/unique.sql
 @include limits/permits.sql
 @include limits/offers.sql
@@ -84,6 +85,7 @@ END LOOP;
 @include results/expiry.sql
 @include results/reading.sql
 @include results/tasks.sql
+@include results/retrying.sql
 
 PERFORM @schema@.index_tasks();
 
@@ -101,6 +103,8 @@ FOR one IN
             WHEN oid = ANY (earlier) THEN privilege_type = 'SELECT' AND relname IN ('message_id_seq', 'limit_serial', 'limit_flush')
             WHEN relkind = 'S' THEN privilege_type IN ('SELECT', 'UPDATE')
             ELSE relkind IN ('r', 'v') AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE') END
+        -- A role that only sends has to read this too (`may_send.sql`).
+        UNION ALL SELECT 'SELECT', '@schema@.pending_revoke' WHERE privilege_type = 'INSERT' AND '@schema@.pending_revoke'::regclass <> ALL (earlier)
         UNION ALL SELECT 'EXECUTE', 'ROUTINE ' || oid::regprocedure FROM pg_catalog.pg_proc
         WHERE pronamespace = tasks.relnamespace AND oid <> ALL (earlier)
     ) AS wanted (privilege, target)

@@ -219,6 +219,8 @@ impl Step<'_> {
             source,
             is_redelivered: entry.is_redelivered,
             waited: self.now - entry.since + entry.age,
+            revoked: None,
+            origin: None,
             message,
         });
         Ok(())

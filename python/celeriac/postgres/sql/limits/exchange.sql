@@ -134,9 +134,14 @@ SET lock_timeout = 0
 AS $$
 DECLARE
     -- First, so that whoever has the store's lock waits for nobody.
-    is_held boolean[] := @schema@.limit_lock_rows(_request -> 'offers');
+    locked record := @schema@.limit_lock_rows(_request -> 'offers');
+    is_held boolean[] := locked.is_held;
     store_id bigint;
+    handed record;
 BEGIN
+    IF is_held IS NOT NULL THEN
+        _request := jsonb_set(_request, '{offers}', locked.offers);
+    END IF;
     PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
     -- A store without an id is new, migrated, or a subscriber's. One with another's has been restored.
     store_id := pg_sequence_last_value('@schema@.limit_store_id');
@@ -153,9 +158,12 @@ BEGIN
     IF is_held IS NOT NULL AND reply IS NOT NULL THEN
         PERFORM @schema@.limit_delete_rows(_request -> 'offers', is_held, reply -> 'verdicts');
     END IF;
-    contents := ARRAY(
-        SELECT (SELECT content FROM @schema@.limit_message WHERE entry = one #>> '{hold, entry}')
-        FROM jsonb_array_elements(reply -> 'taken') AS one);
+    contents := '{}';
+    IF reply -> 'taken' <> '[]' THEN
+        handed := @schema@.limit_hand_out(reply -> 'taken');
+        reply := jsonb_set(reply, '{taken}', to_jsonb(handed.taken));
+        contents := handed.contents;
+    END IF;
 END
 $$;
 

@@ -31,7 +31,7 @@ BEGIN
         _offer."unique", _offer.until_started, nullif(_offer.period, 0), _clock.now + _offer.expires_in, _clock.now, _offer.age,
         octet_length(_message))
     RETURNING * INTO stored;
-    INSERT INTO @schema@.limit_message VALUES (entry_id, _message);
+    INSERT INTO @schema@.limit_message VALUES (entry_id, _message, _offer.schema, _offer.row_id, _offer.task_key, _offer.stamps);
     IF entry_id <> _offer.delivery THEN
         INSERT INTO @schema@.limit_known VALUES (_offer.delivery, _clock.now + @memory@);
     END IF;

@@ -20,7 +20,7 @@ BEGIN
     END IF;
     -- An entry whose permit is restored may have changed its lane meanwhile.
     UPDATE @schema@.limit_entry SET
-        permit = _permit.id, worker = _hostname, started = _now, lane = _permit.lane,
+        permit = _permit.id, worker = _hostname, started = _now, snapshot = _entry.snapshot, lane = _permit.lane,
         home = CASE WHEN starts_with(_permit.lane, 'unique:') THEN coalesce(home, lane) END
     WHERE id = _entry.id;
     UPDATE @schema@.limit_live_source SET waiting = waiting - 1, running = running + 1 WHERE name = _entry.source;
@@ -55,7 +55,8 @@ BEGIN
     END IF;
     IF returns THEN
         UPDATE @schema@.limit_entry SET
-            permit = NULL, worker = NULL, started = NULL, charged = NULL, is_redelivered = is_redelivered OR _state <> 'returned',
+            permit = NULL, worker = NULL, started = NULL, snapshot = NULL, charged = NULL,
+            is_redelivered = is_redelivered OR _state <> 'returned',
             expires = CASE WHEN _state <> 'handed_over' THEN expires END
         WHERE id = one.id;
         UPDATE @schema@.limit_lock SET expires = NULL WHERE _state = 'handed_over' AND task_id = one.task_id AND entry = one.id;
@@ -64,7 +65,7 @@ BEGIN
             PERFORM @schema@.limit_end_lock(one, _state, _now);
         END IF;
         DELETE FROM @schema@.limit_entry WHERE id = one.id;
-        DELETE FROM @schema@.limit_message WHERE entry = one.id;
+        PERFORM @schema@.limit_delete_message(one.id);
         IF _state <> 'removed' THEN
             INSERT INTO @schema@.limit_known VALUES (one.id, _now + @memory@) ON CONFLICT DO NOTHING;
         END IF;
@@ -94,7 +95,7 @@ BEGIN
     ELSIF one.permit <> _permit.id THEN
         RETURN true;
     ELSIF _state = 'acknowledged' THEN
-        DELETE FROM @schema@.limit_message WHERE entry = _permit.entry;
+        PERFORM @schema@.limit_delete_message(_permit.entry);
     END IF;
     RETURN false;
 END
@@ -106,6 +107,10 @@ RETURNS jsonb LANGUAGE plpgsql AS $$
 DECLARE
     permit text := concat_ws(':', _client.id, _client.number, _number);
 BEGIN
+    -- A task that has started before may continue from a checkpoint. A permit that is restored later gets no snapshot either.
+    IF _entry.unique_key IS NOT NULL AND NOT _entry.is_redelivered THEN
+        _entry.snapshot := (SELECT pg_current_snapshot() FROM @schema@.limit_message WHERE entry = _entry.id AND schema IS NOT NULL);
+    END IF;
     PERFORM @schema@.limit_grant((permit, _client.id, _entry.id, _entry.lane, _now), _entry, _client.hostname, _now);
     RETURN jsonb_build_object(
         'hold', jsonb_build_object('permit', permit, 'entry', _entry.id, 'lane', _entry.lane),

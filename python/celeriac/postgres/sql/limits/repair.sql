@@ -34,6 +34,9 @@ BEGIN
     clock := @schema@.limit_repair_clock(_is_loss);
     DELETE FROM @schema@.limit_floor;
     DELETE FROM @schema@.limit_ready;
+    -- They may be those of another server, or of another clock.
+    UPDATE @schema@.limit_entry SET snapshot = NULL WHERE snapshot IS NOT NULL;
+    UPDATE @schema@.limit_memo SET snapshot = NULL WHERE snapshot IS NOT NULL;
     PERFORM setval('@schema@.limit_serial', greatest(
         nextval('@schema@.limit_serial'), (SELECT max(place % @rank@) FROM @schema@.limit_entry),
         (SELECT max(turn % @rank@) FROM @schema@.limit_lane), (SELECT max(number) FROM @schema@.limit_broker)));

@@ -1,4 +1,21 @@
--- Whether another task does the work of a call. `redis/unique.lua` has the same rules.
+-- Whether another task does the work of a call. `redis/unique.lua` has the same rules, except for this one:
+--
+-- A run *covers* the calls of its key that were waiting in this database's broker at its start, since it sees all data that they have
+-- come with. They are its duplicates while it runs, and for @covers@ s after its success. So senders need not know any key.
+
+-- Whether a run that has started at this time and in this snapshot covers an offer. A row without a transaction has come with no
+-- data of its own, so its time is enough. That goes by the store's clock, so no row looks older after the server's is set back.
+CREATE OR REPLACE FUNCTION @schema@.limit_covers(_started float8, _snapshot pg_snapshot, _offer @schema@.limit_offer, _clock @schema@.limit_clock)
+RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT _snapshot IS NOT NULL AND _clock.now - (_clock.wall - _offer.sent) < _started
+        AND pg_visible_in_snapshot(_offer.xid, _snapshot) IS NOT FALSE
+$$;
+
+-- Whether the run of an entry makes an offer its duplicate even after a success.
+CREATE OR REPLACE FUNCTION @schema@.limit_outlasts(_entry @schema@.limit_entry, _offer @schema@.limit_offer, _clock @schema@.limit_clock)
+RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT _entry.started + _entry.period > _clock.now - _offer.age OR @schema@.limit_covers(_entry.started, _entry.snapshot, _offer, _clock)
+$$;
 
 -- The entry of a unique key that has a worker's permit.
 CREATE OR REPLACE FUNCTION @schema@.limit_runner(_key text) RETURNS @schema@.limit_entry LANGUAGE plpgsql STABLE AS $$
@@ -43,8 +60,8 @@ DECLARE
     keeper text;
 BEGIN
     IF _offer.overrides = _holder.task_id THEN
-        -- Its period counts if it has succeeded, which its worker is about to say.
-        RETURN CASE WHEN _offer.age < @lease@ AND _holder.started + _holder.period > _clock.now - _offer.age THEN 'doubtful' END;
+        -- It counts if it has succeeded, which its worker is about to say.
+        RETURN CASE WHEN _offer.age < @lease@ AND @schema@.limit_outlasts(_holder, _offer, _clock) THEN 'doubtful' END;
     END IF;
     -- A retry counts only while a worker has it: in its queue, it may have been purged.
     IF _holder.id IS NULL THEN
@@ -56,7 +73,7 @@ BEGIN
         RETURN CASE WHEN _offer.age < CASE WHEN FOUND THEN @lease@ ELSE @retry_gap@ END THEN 'doubtful' END;
     END IF;
     IF _holder.permit IS NULL THEN
-        IF (SELECT is_unserved FROM @schema@.limit_live_source WHERE name = _holder.source) THEN
+        IF (SELECT is_unserved FROM @schema@.limit_live_source WHERE name = _holder.source) OR @schema@.limit_is_void(_holder.id) THEN
             RETURN NULL;
         ELSIF coalesce(_holder.expires >= _clock.now + least(_offer.expires_in, @retry_gap@ - _offer.age), true) THEN
             RETURN 'duplicate';
@@ -85,7 +102,7 @@ DECLARE
 BEGIN
     IF holder.task_id IS NULL THEN
         runner := @schema@.limit_runner(_offer."unique");
-        IF runner.started + runner.period > _clock.now - _offer.age THEN
+        IF @schema@.limit_outlasts(runner, _offer, _clock) THEN
             holder := runner;
         END IF;
     END IF;
@@ -94,7 +111,8 @@ BEGIN
     END IF;
     SELECT task_id INTO succeeded FROM @schema@.limit_memo
     WHERE key = _offer."unique" AND changed >= @schema@.limit_since('memo', _offer."unique") AND kept - _clock.now > 0
-        AND (task_id = _offer.follows OR _offer.period > 0 AND ends > _clock.now - _offer.age);
+        AND (task_id = _offer.follows OR _offer.period > 0 AND ends > _clock.now - _offer.age
+            OR @schema@.limit_covers(started, snapshot, _offer, _clock));
     IF succeeded <> _offer.task_id AND succeeded IS DISTINCT FROM _offer.parent THEN
         RETURN jsonb_build_object('duplicate', succeeded);
     END IF;
@@ -124,11 +142,13 @@ BEGIN
         WHERE task_id = _entry.task_id AND entry = _entry.id;
         RETURN;
     END IF;
-    IF _state = 'succeeded' AND (_entry.period IS NOT NULL OR _entry.is_followed) THEN
+    IF _state = 'succeeded' AND (_entry.period IS NOT NULL OR _entry.is_followed OR _entry.snapshot IS NOT NULL) THEN
         DELETE FROM @schema@.limit_memo WHERE key = _entry.unique_key AND changed >= @schema@.limit_since('memo', _entry.unique_key);
         PERFORM @schema@.limit_raise_floor('memo', _entry.unique_key, _now);
         INSERT INTO @schema@.limit_memo VALUES (
-            _entry.unique_key, _entry.task_id, coalesce(_entry.started + _entry.period, 0), _now + @memo@ + coalesce(_entry.period, 0), _now);
+            _entry.unique_key, _entry.task_id, coalesce(_entry.started + _entry.period, 0),
+            _now + greatest(@memo@ + coalesce(_entry.period, 0), CASE WHEN _entry.snapshot IS NOT NULL THEN @covers@ END), _now,
+            _entry.started, _entry.snapshot);
     END IF;
     DELETE FROM @schema@.limit_lock WHERE task_id = _entry.task_id AND coalesce(entry = _entry.id, true);
 END

@@ -18,6 +18,7 @@ CREATE TABLE @schema@.result (
     body bytea
 ) WITH (autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_cost_limit = 2000, toast.autovacuum_vacuum_scale_factor = 0.05);
 CREATE INDEX result_expiry ON @schema@.result (expires_at) WHERE expires_at IS NOT NULL;
+CREATE INDEX result_failed ON @schema@.result (stored_at) WHERE envelope IS NOT NULL;
 
 CREATE TABLE @schema@.saved_group (
     id text COLLATE "C" PRIMARY KEY,
@@ -76,6 +77,28 @@ CREATE UNLOGGED TABLE @schema@.awaited (
     PRIMARY KEY (id, listener)
 ) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
 CREATE INDEX awaited_expiry ON @schema@.awaited (expires_at);
+
+-- The rest changes the limit store, so it waits for the exchange that is under way.
+PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
+DROP ROUTINE IF EXISTS @schema@.enqueue, @schema@.limit_lock_rows;
+
+-- `limits/rows.sql` describes what an offer and a message keep of their row, and `limits/unique.sql` the snapshots.
+ALTER TYPE @schema@.limit_offer
+    ADD ATTRIBUTE schema text, ADD ATTRIBUTE row_id bigint, ADD ATTRIBUTE task_key text COLLATE "C", ADD ATTRIBUTE stamps text[] COLLATE "C",
+    ADD ATTRIBUTE sent float8, ADD ATTRIBUTE xid xid8;
+ALTER TABLE @schema@.limit_message ADD schema text, ADD row_id bigint, ADD task_key text COLLATE "C", ADD stamps text[] COLLATE "C";
+ALTER TABLE @schema@.limit_entry ADD snapshot pg_snapshot;
+ALTER TABLE @schema@.limit_memo ADD started float8, ADD snapshot pg_snapshot;
+
+-- `broker/revokes.sql` describes it. The id keeps two transactions that revoke one key from waiting for each other.
+CREATE TABLE @schema@.pending_revoke (
+    key text COLLATE "C",
+    id bigint,
+    facts jsonb NOT NULL,
+    note bytea NOT NULL,
+    request bytea NOT NULL,
+    PRIMARY KEY (key, id)
+) WITH (autovacuum_vacuum_threshold = 200, vacuum_index_cleanup = on);
 
 -- The id of a task may be too long for a tree.
 CREATE INDEX limit_entry_task ON @schema@.limit_entry USING hash (task_id);

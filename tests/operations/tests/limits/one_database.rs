@@ -1,0 +1,51 @@
+//! The broker and the limit store share a database.
+
+use celeriac_testkit::Signal;
+
+use super::on_postgres;
+use crate::project::{DEADLINE, stop};
+
+#[test]
+fn a_revoke_holds_in_the_store_after_a_restart() {
+    let project = on_postgres();
+    let old = project.limited_worker("old", "1");
+    project.send(
+        "sync.delay('first', waits=True)
+for id in 'by-id', 'by-stamp', 'wanted': sync.s(id).stamp(batch=id).apply_async(task_id=id)",
+    );
+    project.started(1);
+    project.wait_for_store(1, 3);
+    old.signal(Signal::TERM);
+    old.wait_for_line("Warm shutdown", DEADLINE);
+    project.release("first");
+    assert!(old.wait(DEADLINE).success(), "{}", old.log());
+    project
+        .in_app("app.control.revoke('by-id'); app.control.revoke_by_stamped_headers({'batch': 'by-stamp'})");
+
+    let new = project.limited_worker("new", "1");
+    let states = "for id in 'by-id', 'by-stamp', 'wanted': outcome(result := app.AsyncResult(id)); print(result.state)";
+    assert_eq!(project.in_app(states), "REVOKED\nREVOKED\nSUCCESS");
+    assert_eq!(project.started(2), "first wanted");
+    stop(&new);
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn equal_calls_that_wait_together_run_once() {
+        let project = on_postgres();
+        project.send(
+            "for number in range(3):
+    once.apply_async([f'once{number}'], task_id=f'once{number}', countdown=3 if number == 2 else None)
+    for _ in range(10): collect.delay()",
+        );
+        let worker = project.limited_worker("only", "1");
+        let outcomes = project.in_app("print(*{outcome(app.AsyncResult(id)) for id in ('once1', 'once2')})");
+        assert_eq!(outcomes, "TaskRevokedError('duplicate of once0')");
+        project.wait_for_store(0, 0);
+        assert_eq!(project.in_app("print(outcome(once.delay('later')))"), "'later'");
+        assert_eq!(project.started(2), "once0 later");
+        stop(&worker);
+    }
+}
