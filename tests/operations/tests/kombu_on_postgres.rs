@@ -35,6 +35,11 @@ fn workers_and_tests_of_a_django_project_get_its_transactions() {
 }
 
 #[test]
+fn both_workers_and_django_s_tests_store_results() {
+    passes("test_results_workers.py");
+}
+
+#[test]
 fn results_work_with_psycopg2() {
     passes_on(&Postgres::start(), "test_results.py", &[("DRIVER", "psycopg2".to_owned())]);
 }
@@ -61,7 +66,7 @@ mod ci {
 
     #[test]
     fn results_are_stored_and_awaited() {
-        passes("test_results*.py");
+        passes("test_results.py");
     }
 
     #[test]

@@ -12,7 +12,7 @@ SHORTEST, LONGEST = 0.001, 0.25
 #: The shortest pause of a wait that gets notifications. The server may leave some out.
 SHORTEST_IF_NOTIFIED = 0.02
 #: The least pause for each task that a look reads, which keeps a large group from occupying the server.
-PAUSE_PER_TASK = 20e-6
+PAUSE_PER_TASK = 100e-6
 #: The least pause for each wait of the process, even beyond `LONGEST`. It bounds their load together.
 PAUSE_PER_WAIT = 100e-6
 #: A look reads so many of the first tasks that are left, which tend to end first, and as many of all in turn.
