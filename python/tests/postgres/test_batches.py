@@ -32,7 +32,7 @@ class Batches(Senders):
     def setUp(self):
         super().setUp()
         self.change(batch, "MAX_AGE", DEADLINE)
-        self.change(batch, "OVERDUE", DEADLINE)
+        self.change(batch, "PAUSE", DEADLINE)
 
     def change(self, *what):
         patcher = patch.object(*what)
@@ -97,7 +97,7 @@ class Groups(Batches):
             eventually(self.stored)
 
         self.app()
-        self.change(batch, "OVERDUE", 0.01)
+        self.change(batch, "PAUSE", 0.01)
         with self.losing(calls=1):
             group(members()).delay()
         self.assertEqual(self.take(), list(range(9)))
@@ -162,6 +162,14 @@ class Groups(Batches):
         with self.losing(answers=1):
             self.group(250).delay()
         self.assertEqual(self.take(), list(range(250)))
+
+    def test_the_thread_and_the_sender_store_each_task_once(self):
+        self.app().backend_cls = "disabled"
+        self.change(batch, "PAUSE", 0.001)
+        self.change(batch, "MAX_ROWS", 20)
+        with self.losing(answers=1):
+            self.group(1000).delay()
+        self.assertEqual(self.take(), list(range(1000)))
 
     def test_an_outage_has_the_policy_and_the_error_of_a_single_send(self):
         self.app()

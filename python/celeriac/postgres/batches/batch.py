@@ -21,13 +21,13 @@ from . import worker
 from .callers import Terms, frames_since, terms_of
 from .writes import may_travel
 
-#: The sender stores what it has at so many rows, bytes or seconds.
+#: A thread stores a group's rows after each pause, while the sender builds the next or its generator blocks.
+PAUSE = 0.01
+PAUSE_AFTER_FAILURE = 0.5
+#: If that falls behind or fails, the sender itself stores them at so many rows, bytes or seconds.
 MAX_ROWS = 200
 MAX_BYTES = 1 << 20
-MAX_AGE = 0.01
-#: A thread stores what has waited for so long, because the sender is blocked. It waits longer after a failure.
-OVERDUE = 0.02
-AFTER_FAILURE = 0.5
+MAX_AGE = 0.1
 
 
 class Batch:
@@ -167,9 +167,10 @@ class Batch:
             if self.is_storing or self.error:  # a signal's handler has interrupted it, or the sender has given up
                 return
             try:
-                self.is_storing, left = True, len(self.rows)
+                self.is_storing, left, begun = True, len(self.rows), monotonic()
                 while left:
                     left -= self.store_first(1 if self.goes_singly else left)
+                self.since = begun
             finally:
                 self.is_storing = False
 
@@ -192,18 +193,18 @@ class Batch:
         watch.acquire()
         try:
             # A `Thread` would wait for its start, and fail at its end as a greenlet that has survived a fork.
-            _thread.start_new_thread(self.store_overdue, (watch,))
+            _thread.start_new_thread(self.store_meanwhile, (watch,))
             self.watch = watch
         except RuntimeError:  # the interpreter is ending, or has too many threads
             self.flush()
 
-    def store_overdue(self, watch: Any) -> None:
+    def store_meanwhile(self, watch: Any) -> None:
         """The app's generator may wait for anything, even for the results of its earlier tasks."""
-        pause = OVERDUE
+        pause = PAUSE
         while not watch.acquire(timeout=pause) and self.broker.pid == os.getpid():
-            pause = OVERDUE
-            if self.rows and monotonic() - self.since >= OVERDUE:
+            pause = PAUSE
+            if self.rows:
                 try:
                     self.store()
                 except Exception:  # the sender meets it too when it goes on, unless it has passed by then
-                    pause = AFTER_FAILURE
+                    pause = PAUSE_AFTER_FAILURE
