@@ -1,11 +1,12 @@
-"""A Celery app with its results in PostgreSQL, by django-celery-results or by Celery's database backend.
+"""A Celery app with its results in PostgreSQL, by django-celery-results, Celery's database backend or celeriac's.
 
-BACKEND is the URL that a Rust program would use: `django-db+postgresql://...` or `db+postgresql://...`.
+BACKEND is the URL that a Rust program would use: `django-db+postgresql://`, `db+postgresql://` or `postgresql://`.
 """
 
 from __future__ import annotations
 
 import os
+from importlib import import_module
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -44,6 +45,8 @@ def migrate() -> None:
 if backend.startswith("django-db"):
     configure_django()
     backend = "django-db"
+elif backend.startswith("postgresql"):
+    import_module("celeriac.postgres")
 
 app = Celery("postgres_app", broker=os.environ.get("BROKER", "memory://"), backend=backend)
 app.conf.update(result_extended=True, result_chord_retry_interval=0.1)

@@ -7,4 +7,6 @@ mod outages;
 mod postgres;
 mod refusals;
 #[cfg(feature = "postgres")]
+mod statuses;
+#[cfg(feature = "postgres")]
 mod transactions;

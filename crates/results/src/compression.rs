@@ -2,7 +2,7 @@
 //! marker, the content type of the compression, a NUL byte, and the compressed data.
 
 use bytes::Bytes;
-#[cfg(feature = "redis")]
+#[cfg(any(feature = "postgres", feature = "redis"))]
 use celeriac_protocol::codec::{Compression, EncodeError};
 
 /// The output of serializers never begins with a NUL byte.
@@ -12,7 +12,7 @@ const MARKER: &[u8] = b"\0celery-compressed\0";
 ///
 /// # Errors
 /// When the compressor runs out of memory.
-#[cfg(feature = "redis")]
+#[cfg(any(feature = "postgres", feature = "redis"))]
 pub(crate) fn compress(data: &[u8], compression: Compression) -> Result<Bytes, EncodeError> {
     let body = compression.compress(data)?;
     Ok([MARKER, compression.content_type().as_bytes(), b"\0", &body].concat().into())

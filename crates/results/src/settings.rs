@@ -11,8 +11,8 @@ use crate::{Error, Retry, compression};
 pub struct Settings {
     /// The serializer for results (`result_serializer`).
     pub serializer: Serializer,
-    /// The compression for results (`result_compression`); Redis only. Compressed results can be read
-    /// whatever this setting is.
+    /// The compression for results (`result_compression`); Redis and `postgresql://` only. Compressed results can be
+    /// read whatever this setting is.
     pub compression: Option<Compression>,
     /// Which content may be read (`result_accept_content`, or else `accept_content`).
     pub accept: Accept,
@@ -71,6 +71,14 @@ impl Settings {
     /// [`Error::Encode`].
     pub fn encode(&self, meta: &TaskMeta) -> Result<Bytes, Error> {
         self.encode_value(&meta.id, &meta.to_value())
+    }
+
+    /// Like [`encode`](Self::encode), with the compression. Only final states get it, since the others are short.
+    #[cfg(any(feature = "postgres", feature = "redis"))]
+    pub(crate) fn encode_compressed(&self, meta: &TaskMeta) -> Result<Bytes, Error> {
+        let data = self.encode(meta)?;
+        let Some(algorithm) = self.compression.filter(|_| meta.state.is_ready()) else { return Ok(data) };
+        compression::compress(&data, algorithm).map_err(|error| Error::encode(&meta.id, error))
     }
 
     /// Decodes the result of the task `id`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac::workflow::{chain, chord, group};
 use celeriac::{App, ResultError, TaskError};
-use celeriac_testkit::{CeleryWorker, PYAPP, Python, postgres, redis};
+use celeriac_testkit::{CeleryWorker, PYAPP, Python, postgres, redis, workspace_root};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const CALLER: &str = "
@@ -33,7 +33,8 @@ async fn fail(x: i64) -> Result<i64, TaskError> {
 
 async fn chords_work(backend: String) {
     let broker = redis().fresh_url();
-    let env = [("BROKER", &*broker), ("BACKEND", &*backend)];
+    let path = format!("{PYAPP}:{}", workspace_root().join("python").display());
+    let env = [("BROKER", &*broker), ("BACKEND", &*backend), ("PYTHONPATH", &*path)];
     let options = ["--queues=python", "--pool=solo", "--without-mingle", "--without-gossip"];
     let _python = CeleryWorker::start(PYAPP, "postgres_app", &options, &env);
     let builder = App::builder("test").broker(&broker).result_backend(&backend);
@@ -61,6 +62,11 @@ async fn chords_work(backend: String) {
         matches!(&error, ResultError::Task { exception, .. } if exception.kind == "ChordError"),
         "{error}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chords_count_in_the_own_schema() {
+    chords_work(postgres().url(&postgres().fresh_database())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

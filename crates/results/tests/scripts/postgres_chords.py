@@ -1,4 +1,4 @@
-"""Acts as Python's caller and worker for `postgres/chords.rs`, and prints the arguments of each body that it calls.
+"""Acts as Python's caller and worker for `orm/chords.rs`, and prints the arguments of each body that it calls.
 
 An argument is `start:GROUP:IDS`, `unlock:GROUP:IDS` or `end:GROUP:ID`. The result of a part is its id.
 """

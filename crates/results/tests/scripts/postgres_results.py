@@ -1,4 +1,4 @@
-"""Runs the functions that its arguments name, for `postgres/python.rs`."""
+"""Runs the functions that its arguments name, for `orm/python.rs`."""
 
 import sys
 from datetime import date, datetime, time, timedelta, timezone

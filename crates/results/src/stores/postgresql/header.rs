@@ -41,7 +41,7 @@ pub(super) async fn read(
     let mut ids: HashSet<_> = parts.iter().map(|(_, meta)| meta.id.as_str()).collect();
     let further: Vec<_> = uncounted.iter().filter(|part| ids.insert(part.id)).collect();
     parts.extend(further.into_iter().map(|part| (part.position(), part.meta())));
-    parts.sort_by_key(|(place, _)| *place);
+    parts.sort_by(|(one, first), (other, second)| (one, &first.id).cmp(&(other, &second.id)));
     let saved = saved.map(|data| groups::decode(settings, group, data)).transpose()?;
     Ok(ChordHeader { parts: parts.into_iter().map(|(_, meta)| meta).collect(), saved })
 }

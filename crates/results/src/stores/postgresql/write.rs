@@ -43,7 +43,7 @@ impl Write {
                 Details::default().with_error(exception).into_json()
             }
         };
-        Self::new("state", &meta.id, facts, &details, &settings.encode(meta)?)
+        Self::new("state", &meta.id, facts, &details, &settings.encode_compressed(meta)?)
     }
 
     pub(super) fn forget(id: &str) -> Result<Self, Error> {

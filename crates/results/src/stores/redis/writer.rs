@@ -20,7 +20,7 @@ use super::keys::{self, Keys};
 use super::script::Script;
 use super::transaction::{self, LARGE};
 use crate::stores::shared::batcher::{Batch, Batcher};
-use crate::{Error, Settings, backoff, compression};
+use crate::{Error, Settings, backoff};
 
 const STORE_RESULT: &str = include_str!("lua/store_result.lua");
 /// The script's answer if the current state is too large for it.
@@ -41,11 +41,8 @@ pub(super) struct EncodedState {
 
 impl EncodedState {
     pub(super) fn new(meta: &TaskMeta, settings: &Settings) -> Result<Self, Error> {
-        let (id, mut data, is_final) = (meta.id.clone(), settings.encode(meta)?, meta.state.is_ready());
-        // Only final states are compressed. The others are short, and the script cannot read compressed states.
-        if let Some(algorithm) = settings.compression.filter(|_| is_final) {
-            data = compression::compress(&data, algorithm).map_err(|error| Error::encode(&id, error))?;
-        }
+        // The script cannot read compressed states, but only final ones are compressed.
+        let (id, data) = (meta.id.clone(), settings.encode_compressed(meta)?);
         // The message of a retry is sent before its state is stored, so another worker may have ended the task.
         Ok(EncodedState {
             id,

@@ -1,4 +1,4 @@
-//! Results in PostgreSQL: the conformance suite for both layouts, directly and behind PgBouncer.
+//! Results in the tables of Django and SQLAlchemy: the conformance suite for both layouts, directly and behind PgBouncer.
 
 mod chords;
 mod connections;
