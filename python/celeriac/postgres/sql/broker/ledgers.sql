@@ -73,7 +73,7 @@ BEGIN
         outcome := 'lost';
         RETURN;
     END IF;
-    sent := @schema@.enqueue_all(_messages::jsonb, _bytes);
+    sent := @schema@.apply_batch(_messages::jsonb, _bytes, NULL);
     outcome := CASE WHEN sent.copies[1] < 0 THEN 'no exchange' ELSE 'ok' END;
     IF outcome = 'ok' AND _value IS NULL THEN
         DELETE FROM @schema@.ledger_row WHERE (ledger, digest) = (_name, sha256(_key));
@@ -91,9 +91,8 @@ $$;
 
 -- Keeps the newest 50,000 notes. Unless _always, it does nothing if nobody has read or left a note of this ledger.
 -- A reader leaves the empty one.
-CREATE OR REPLACE PROCEDURE @schema@.leave_note(_ledger text, _text bytea, _millis bigint, _always boolean) LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION @schema@.add_note(_ledger text, _text bytea, _millis bigint, _always boolean) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    CALL @schema@.next_transaction(true);
     IF NOT _always AND NOT EXISTS (SELECT FROM @schema@.ledger_note WHERE ledger = _ledger)
         OR EXISTS (SELECT FROM @schema@.ledger_note WHERE (ledger, digest) = (_ledger, sha256(_text)) AND millis >= _millis)
     THEN
@@ -106,6 +105,13 @@ BEGIN
         DELETE FROM @schema@.ledger_note WHERE ledger = _ledger AND digest = ANY (ARRAY(
             SELECT digest FROM @schema@.ledger_note WHERE ledger = _ledger ORDER BY millis DESC OFFSET 50000));
     END IF;
+END
+$$;
+
+CREATE OR REPLACE PROCEDURE @schema@.leave_note(_ledger text, _text bytea, _millis bigint, _always boolean) LANGUAGE plpgsql AS $$
+BEGIN
+    CALL @schema@.next_transaction(true);
+    PERFORM @schema@.add_note(_ledger, _text, _millis, _always);
 END
 $$;
 
