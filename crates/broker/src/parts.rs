@@ -5,8 +5,10 @@
 
 mod of_connections;
 mod of_sessions;
+mod records;
 
 pub use of_connections::{
     Amqp, Countdowns, Labels, Marks, NO_LABELS, NO_NOTES, Notes, TaskRows, label_exchange,
 };
 pub use of_sessions::{AskUnsettled, Credit, HeldRow, Leases, Polling, Unsettled};
+pub use records::{FailedRecord, Retried, TaskRecord, TaskRecords};

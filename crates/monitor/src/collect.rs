@@ -11,6 +11,7 @@
 //! | `reserved` | which tasks wait in a busy worker beside an idle one |
 //! | `kept` | which failed tasks the broker keeps |
 //! | `unfinished` | how tasks have ended whose last event is missing |
+//! | `missed` | the same from the broker's database, also for a task that a page asks for |
 //! | `schedule` | the periodic tasks |
 
 mod countdowns;
@@ -21,6 +22,7 @@ mod event_queue;
 mod events;
 mod held;
 mod kept;
+pub(crate) mod missed;
 mod reserved;
 pub(crate) mod schedule;
 mod unfinished;

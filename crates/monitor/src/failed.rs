@@ -1,7 +1,7 @@
 //! The command `failed`: lists, shows, retries or deletes the failed tasks whose messages the broker keeps.
 //!
-//! Workers copy such messages to a queue of their own, the *store*. Each subcommand reads it once from its start, and
-//! [`Selection`] says which tasks it takes. Only one reader is admitted at a time (`crates/worker/src/failed.rs`).
+//! Workers copy such messages to a queue of their own, or to rows of PostgreSQL. Each subcommand reads this *store* once,
+//! and [`Selection`] says which tasks it takes. Only one reader is admitted at a time (`crates/worker/src/failed.rs`).
 
 mod output;
 mod resumption;
@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use celeriac_protocol::Map;
-use celeriac_worker::failed::{FailedTask, NAMELESS, Reader};
+use celeriac_worker::failed::{FailedTask, NAMELESS, Reader, Rows};
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use uuid::Uuid;
 
@@ -120,7 +120,12 @@ impl FailedCommand {
         let is_guarded = matches!(self.command, Command::Retry { start_over: false, .. });
         let guard =
             &mut Guard { resumptions: is_guarded.then(|| Resumptions::new(client)), held: HashSet::new() };
-        let mut reader = open(client).await?;
+        let rows = match &self.command {
+            Command::Show { id, .. } => Rows::One(id),
+            _ if ids.is_empty() => Rows::ALL,
+            _ => Rows::Of(ids),
+        };
+        let mut reader = open(client, rows).await?;
         // Lists are buffered, so that a pager that stops reading does not keep others from the store.
         let mut text = Vec::new();
         let done = match &self.command {
@@ -186,9 +191,9 @@ fn interruption() -> Error {
     Error::Refused("interrupted; see `failed list` for what is left".to_owned())
 }
 
-async fn open(client: &Client) -> Result<Reader, Error> {
+async fn open(client: &Client, rows: Rows<'_>) -> Result<Reader, Error> {
     let store = client.producer().failed_store()?;
-    let mut opening = pin!(store.read());
+    let mut opening = pin!(store.read_with(rows));
     if let Ok(reader) = tokio::time::timeout(WARN_AFTER, &mut opening).await {
         return Ok(reader?);
     }
@@ -204,10 +209,12 @@ async fn summaries(
     let mut tasks = Vec::new();
     while let Some(task) = reader.next().await? {
         if selection.takes(&task) && guard.admits(&task).await {
-            tasks.push(summary(&task));
+            tasks.push((task.failed, summary(&task)));
         }
     }
-    Ok(tasks)
+    // The tasks of the rows have come after those of the queue.
+    tasks.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+    Ok(tasks.into_iter().map(|(_, summary)| summary).collect())
 }
 
 async fn list(
@@ -301,8 +308,12 @@ async fn retry(
             refusal = Some(format!("message {id:?} names no task, so it is still kept"));
         } else if guard.admits(&task).await {
             let new_id = Uuid::new_v4().to_string();
-            match client.producer().send_to_queue(&task.queue, task.again(&new_id)).await {
-                Ok(()) => {
+            match client.producer().retry_failed(reader, &task, &new_id).await {
+                Ok(false) => {
+                    reader.delete().await?;
+                    tracing::warn!("Somebody else has already retried or deleted task {id:?}.");
+                }
+                Ok(true) => {
                     reader.delete().await?;
                     sent.insert(id.clone());
                     writeln!(out, "{} {new_id}", printable(id, /* has_lines */ false))?;

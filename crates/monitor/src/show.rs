@@ -15,6 +15,7 @@ use rusqlite::Connection;
 
 use self::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
 use crate::answers::comparison::{Choice, Comparison};
+use crate::answers::recorded;
 use crate::answers::running::{Checkpoint, Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
 use crate::answers::waiting::{LISTED, Scheduled, Waiting, browse};
@@ -158,8 +159,12 @@ impl ShowCommand {
 /// Asks the history, the broker, the workers and the result store, in this order. A final state in the history is enough.
 async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<TaskAnswer, Error> {
     let mut answer = TaskAnswer { id: id.to_owned(), ..TaskAnswer::default() };
-    if let Some(task) = db.map(|db| tasks::by_id(db, id)).transpose()?.flatten() {
+    let known = db.map(|db| tasks::by_id(db, id)).transpose()?.flatten();
+    let is_open = known.as_ref().is_none_or(|task| !task.state().is_final());
+    let record = if is_open { recorded::read(client, id).await.ok().flatten() } else { None };
+    if let Some(task) = recorded::completed(known, id, record.as_ref()) {
         (answer.state, answer.worker) = (task.label(now()).to_owned(), task.worker().map(str::to_owned));
+        answer.worker.take_if(|name| name.is_empty());
         (answer.progress, answer.stack_at_time_limit) = (Progress::of_event(&task), task.stack.clone());
         answer.name.clone_from(&task.name);
         answer.warnings.clone_from(&task.warnings);

@@ -7,6 +7,7 @@ mod costs;
 mod installation;
 mod leases;
 mod long;
+mod results;
 mod routines;
 mod rows;
 mod servers;

@@ -10,11 +10,13 @@
 //! | `salvage` | makes a task of a message that is none |
 //! | `store` | the queue |
 //! | `reader` | goes through it, a page at a time |
+//! | `rows` | the further tasks that a result store in the broker's database keeps, whatever the settings |
 //! | `turn` | admits one reader at a time |
 //! | `keeper` | adds tasks, and deletes those beyond the limits |
 
 mod keeper;
 mod reader;
+mod rows;
 mod salvage;
 mod store;
 mod task;
@@ -22,6 +24,7 @@ mod turn;
 
 pub(crate) use self::keeper::{Failed, Keeper};
 pub use self::reader::Reader;
+pub use self::rows::Rows;
 pub(crate) use self::salvage::salvage;
 pub use self::store::FailedStore;
 pub use self::task::{FailedTask, NAMELESS, QUEUE, true_exception};

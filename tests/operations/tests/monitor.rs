@@ -1,5 +1,6 @@
 //! `monitor` and `failed`. The scripts in `apps/monitor` have the scenarios.
 
+mod rows;
 mod scaling;
 mod without_python;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_protocol::Message;
 
+use super::records::TaskRecords;
 use crate::ledger::{Leave, Note};
 use crate::revocation::Stamp;
 use crate::{Binding, Error, Exchange, ExchangeKind, Queue, SharedPrefetch};
@@ -29,6 +30,9 @@ pub struct Countdowns {
 /// The tasks in PostgreSQL. They wait there for their ETA, and the broker flags those that are revoked.
 #[async_trait]
 pub trait TaskRows: Send + Sync {
+    /// What a result store in the same schema has recorded.
+    fn records(&self) -> &dyn TaskRecords;
+
     /// Counts the tasks of a queue that wait for their ETA, and returns up to `limit` of them.
     async fn countdowns(&self, queue: &str, limit: usize) -> Result<Countdowns, Error>;
 

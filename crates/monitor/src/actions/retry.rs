@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use celeriac_worker::failed::Reader;
+use celeriac_worker::failed::{Reader, Rows};
 use uuid::Uuid;
 
 use super::scope::{FOREIGN, Scope};
 use crate::app::Resend;
+use crate::collect::missed;
 use crate::error::Error;
 use crate::failed::Resumptions;
 use crate::history::{State, Task, Unkept, tasks};
@@ -113,7 +114,8 @@ pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, E
 async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Error> {
     let scope = Scope::of(monitor); // tells the monitor's own deployment from others on the broker
     if let Ok(store) = monitor.client.producer().failed_store() {
-        match store.read().await {
+        let ids = Vec::from_iter(outcomes.keys().cloned());
+        match store.read_with(Rows::Of(&ids)).await {
             Ok(mut reader) => {
                 let sent = send_kept(monitor, &scope, &mut reader, outcomes).await;
                 reader.close().await;
@@ -128,8 +130,9 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
     }
     let mut resumptions = Resumptions::new(&monitor.client);
     for (id, outcome) in outcomes.iter_mut().filter(|(_, outcome)| outcome.is_none()) {
-        let (key, new_id) = (id.clone(), Uuid::new_v4().to_string());
-        let Some(task) = monitor.history.read(move |db| tasks::by_id(db, &key)).await? else { continue };
+        // The history may not know yet that somebody has retried it in SQL.
+        let Some(task) = missed::find(monitor, id).await?.filter(is_candidate) else { continue };
+        let new_id = Uuid::new_v4().to_string();
         let sent = async {
             let queue = &queue_by_result(monitor, &task, Duration::from_secs(10)).await?;
             if !scope.owns(task.app.as_deref(), queue) {
@@ -180,7 +183,7 @@ async fn send_kept(
                     continue;
                 }
                 let new_id = Uuid::new_v4().to_string();
-                let sending = monitor.client.producer().send_to_queue(&failed.queue, failed.again(&new_id));
+                let sending = monitor.client.producer().retry_failed(reader, &failed, &new_id);
                 let sent = match tokio::time::timeout(CONFIRM_TIMEOUT, sending).await {
                     Err(_) => {
                         return Err(Error::Refused(format!(
@@ -190,7 +193,12 @@ async fn send_kept(
                     Ok(Err(celeriac::SendError::Broker(error))) if error.is_recoverable() => {
                         return Err(error.into());
                     }
-                    Ok(sent) => sent.map_err(|error| error.to_string()),
+                    Ok(Ok(false)) => {
+                        reader.delete().await?;
+                        outcomes.remove(id); // it counts as retried by someone else
+                        continue;
+                    }
+                    Ok(sent) => sent.map(drop).map_err(|error| error.to_string()),
                 };
                 if outcome.insert(sent).is_ok() {
                     let deleted = reader.delete().await;

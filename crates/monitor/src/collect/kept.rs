@@ -2,7 +2,7 @@
 //!
 //! | term | meaning |
 //! |---|---|
-//! | store | the queue in which workers keep the messages of failed tasks, for a retry |
+//! | store | the queue and the rows in which workers keep the messages of failed tasks, for a retry |
 //! | mark | the history's note that a task is in the store |
 //! | scan | a reading of the whole store, which corrects all marks |
 //! | budget | the number of messages that a scan may read now |
@@ -17,7 +17,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_worker::failed::FailedStore;
+use celeriac_worker::failed::{FailedStore, Rows};
 use celeriac_worker::wall::now;
 
 use self::budget::{Counts, MAX_AGE, Scan};
@@ -29,6 +29,8 @@ use crate::monitor::Monitor;
 /// How many marks stay while the store cannot be read. They need a bound, because the history never deletes a marked
 /// task.
 const MAX_UNCHECKED: u32 = 10_000;
+/// How many rows get marks. Unlike the queue, they have no limit of their own.
+const MAX_ROWS: u32 = 10_000;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let Ok(store) = monitor.client.producer().failed_store() else { return };
@@ -95,14 +97,14 @@ impl Follower {
     async fn count_messages(&mut self) -> Result<u64, Error> {
         let count = self.store.count().await?;
         self.missing.note(count.is_none() && self.store.quirks().logs_missing_queues, now());
-        Ok(count.unwrap_or(0))
+        Ok(count.unwrap_or(0) + self.store.count_rows(MAX_ROWS).await?)
     }
 
     /// Corrects all marks. Returns how many messages are further copies of a task, or `None` if the store exceeds the
     /// budget.
     async fn scan(&self, monitor: &Monitor, budget: u64) -> Result<Option<u64>, Error> {
         let marked = HashSet::from_iter(monitor.history.read(tasks::kept).await?);
-        let mut reader = self.store.read().await?;
+        let mut reader = self.store.read_with(Rows::Newest(MAX_ROWS)).await?;
         // The store may be larger than its count, which lacks the messages that another reader held.
         let fits = reader.left() <= budget;
         let duplicates =

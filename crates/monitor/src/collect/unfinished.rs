@@ -17,6 +17,8 @@ use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 use tokio::time::{sleep, timeout};
 
+use super::missed;
+use crate::answers::recorded;
 use crate::app::StoredResult;
 use crate::error::Error;
 use crate::history::{State, Task, tasks};
@@ -59,10 +61,23 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
     // Workers are asked first: one that ends a task meanwhile has stored its result.
     let held = held(monitor, &due).await?;
     let (mut findings, mut has_results) = (Vec::new(), monitor.client.app.has_results());
+    let mut has_records = true;
     for task in due {
         let is_held = task.worker().and_then(|worker| held.get(worker)).map(|ids| ids.contains(&task.id));
         // A task that its worker runs has no result yet. One that waits there may be stored as revoked.
         let (mut stored, needs_result) = (None, is_held != Some(true) || task.state() == State::Received);
+        // The broker's database needs no app, and has more details.
+        if has_records && needs_result {
+            let found = recorded::read(&monitor.client, &task.id).await;
+            has_records = found.is_ok();
+            if let Ok(Some(record)) = found
+                && recorded::has_ended(&record)
+                && is_held != Some(true)
+                && missed::find(monitor, &task.id).await?.is_some_and(|task| task.state().is_final())
+            {
+                continue;
+            }
+        }
         if has_results && needs_result {
             stored = timeout(PAUSE, monitor.client.app.result(&task.id)).await.ok().and_then(Result::ok);
             // A store that fails is not asked for each task.

@@ -67,7 +67,7 @@ pub(super) fn summary(task: &FailedTask) -> Map {
         ("app", task.app.as_deref().into()),
         ("worker", task.worker.as_str().into()),
         ("failed", iso(task.failed).into()),
-        ("expires", iso(task.expires).into()),
+        ("expires", task.expires.is_finite().then(|| iso(task.expires)).into()),
         ("retries", task.message.headers.retries.into()),
         ("exception", task.exception.as_str().into()),
     ])

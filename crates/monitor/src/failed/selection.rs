@@ -99,7 +99,8 @@ impl<'a> Selection<'a> {
             (Some(name), true) if self.foreign.is_empty() => format!("No kept task has the name {name:?}."),
             _ if !self.foreign.is_empty() => "No kept task of this app matches.".to_owned(),
             (None, true) if !self.has_seen => {
-                "No failed tasks are kept. Workers keep them with the setting celeriac_keep_failed."
+                "No failed tasks are kept. Workers keep them with the setting celeriac_keep_failed, or with results \
+                 in the broker's PostgreSQL database."
                     .to_owned()
             }
             _ => "No kept task matches.".to_owned(),

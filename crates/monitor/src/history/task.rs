@@ -162,7 +162,11 @@ impl Task {
 
     /// The id of an event's task, if it has a valid one.
     pub(crate) fn id_in(event: &Event) -> Option<&str> {
-        event.fields.get("uuid")?.as_str().filter(|id| (1..=MAX_NAME).contains(&id.len()))
+        event.fields.get("uuid")?.as_str().filter(|id| Task::is_valid_id(id))
+    }
+
+    pub(crate) fn is_valid_id(id: &str) -> bool {
+        (1..=MAX_NAME).contains(&id.len())
     }
 
     pub(crate) fn state(&self) -> State {

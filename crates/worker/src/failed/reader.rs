@@ -1,12 +1,15 @@
 //! Reads the failed tasks that are kept in the queue `celeriac.failed`, oldest first. A task that is read and not
-//! deleted is *passed*: it stays unacknowledged, and returns to the queue when the reader closes.
+//! deleted is *passed*: it stays unacknowledged, and returns to the queue when the reader closes. The tasks that only rows keep
+//! may follow.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_broker::parts::Retried;
 use celeriac_broker::{Connection, Delivery, Error, Event, Prefetch, Settlement};
 use tokio::time::timeout;
 
+use super::rows::{RowCursor, Rows, records};
 use super::task::{FailedTask, QUEUE};
 use super::turn::{Turn, count};
 use crate::base::wall::now;
@@ -27,6 +30,10 @@ pub struct Reader {
     passed: u64,
     /// The tag and the queue of the task that was returned last, until it is deleted or passed.
     last: Option<(u64, Arc<str>)>,
+    /// `None` if it leaves rows alone, or the broker has none.
+    rows: Option<RowCursor>,
+    /// The id of the task that was returned last, while a row may keep its message.
+    last_row: Option<String>,
 }
 
 impl Reader {
@@ -40,16 +47,42 @@ impl Reader {
             true => Turn::by_queue(&*connection, Prefetch::Session(page)).await?,
             false => Turn::by_ledger(&*connection, Prefetch::Session(page)).await?,
         };
-        Ok(Reader { connection, turn, page, left, passed: 0, last: None })
+        Ok(Reader { connection, turn, page, left, passed: 0, last: None, rows: None, last_row: None })
+    }
+
+    pub(super) async fn with_rows(mut self, rows: Rows<'_>) -> Result<Self, Error> {
+        let Some(records) = records(&*self.connection) else { return Ok(self) };
+        match RowCursor::open(records, rows).await {
+            Ok(cursor) => {
+                self.rows = Some(cursor);
+                Ok(self)
+            }
+            Err(error) => {
+                self.close().await;
+                Err(error)
+            }
+        }
     }
 
     /// The number of messages that are not read yet.
     pub fn left(&self) -> u64 {
-        self.left
+        self.left + self.rows.as_ref().map_or(0, RowCursor::left)
     }
 
     /// The next task. Expired ones are deleted on the way.
     pub async fn next(&mut self) -> Result<Option<FailedTask>, Error> {
+        self.last_row = None;
+        let mut task = self.next_in_queue().await?;
+        if let (Some(rows), Some(records)) = (&mut self.rows, records(&*self.connection)) {
+            if task.is_none() {
+                task = rows.next(records).await?;
+            }
+            self.last_row = task.as_ref().map(|task| task.message.headers.id.clone());
+        }
+        Ok(task)
+    }
+
+    async fn next_in_queue(&mut self) -> Result<Option<FailedTask>, Error> {
         self.pass().await?;
         while self.left > 0 {
             let Some(delivery) = self.receive().await? else { break };
@@ -68,10 +101,23 @@ impl Reader {
 
     /// Deletes the task that [`next`](Self::next) has returned last.
     pub async fn delete(&mut self) -> Result<(), Error> {
+        if let (Some(id), Some(records)) = (self.last_row.take(), records(&*self.connection)) {
+            records.discard_failed(&id).await?;
+        }
         match self.last.take() {
             Some((tag, _)) => self.turn.session.settle(&[Settlement::Ack(tag)]).await,
             None => Ok(()),
         }
+    }
+
+    /// Retries the task that [`next`](Self::next) has returned last, if a row keeps its message.
+    pub(crate) async fn retry_row(&mut self, new_id: &str) -> Result<Retried, Error> {
+        let (Some(id), Some(records)) = (&self.last_row, records(&*self.connection)) else {
+            return Ok(Retried::NotKept);
+        };
+        let retried = records.retry(id, new_id).await?;
+        self.last_row.take_if(|_| retried != Retried::NotKept);
+        Ok(retried)
     }
 
     /// Identifies the task that [`next`](Self::next) has returned last.

@@ -7,6 +7,7 @@ use celeriac_broker::description::Quirks;
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Topology};
 
 use super::reader::Reader;
+use super::rows::{Rows, records};
 use super::task::{FailedTask, QUEUE};
 use super::turn::count;
 use crate::base::wall::now;
@@ -30,11 +31,20 @@ impl FailedStore {
         broker.cloned().map(FailedStore).ok_or(unsupported)
     }
 
-    /// The number of tasks, without those that a reader holds. `None` if the queue does not exist, because no task was
+    /// The number of tasks in the queue, without those that a reader holds. `None` if the queue does not exist, because no task was
     /// ever kept. RabbitMQ logs an error for each such call.
     pub async fn count(&self) -> Result<Option<u64>, Error> {
         let connection = self.0.connection().await?;
         let count = count(&*connection).await;
+        self.0.note_outcome(&connection, &count);
+        count
+    }
+
+    /// The number of further tasks in rows, up to `most`.
+    pub async fn count_rows(&self, most: u32) -> Result<u64, Error> {
+        let connection = self.0.connection().await?;
+        let Some(records) = records(&*connection) else { return Ok(0) };
+        let count = records.count_failed(most).await;
         self.0.note_outcome(&connection, &count);
         count
     }
@@ -44,9 +54,14 @@ impl FailedStore {
         self.0.transport().quirks()
     }
 
-    /// Waits until nobody else reads, and starts at the oldest task. It ends at the newest one of that moment.
+    /// Waits until nobody else reads, and starts at the queue's oldest task. It ends at the newest one of that moment.
     pub async fn read(&self) -> Result<Reader, Error> {
         self.open(PAGE).await
+    }
+
+    /// The same, and continues with these rows.
+    pub async fn read_with(&self, rows: Rows<'_>) -> Result<Reader, Error> {
+        self.read().await?.with_rows(rows).await
     }
 
     pub(super) async fn open(&self, page: u16) -> Result<Reader, Error> {

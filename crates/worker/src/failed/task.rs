@@ -1,6 +1,7 @@
 //! A failed task that is *kept* in a queue for an operator, and its stored form: the original message with one more
 //! header.
 
+use celeriac_broker::parts::FailedRecord;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
 
@@ -34,7 +35,7 @@ pub struct FailedTask {
     pub traceback: String,
     /// When it has failed, in seconds since 1970.
     pub failed: f64,
-    /// When it is deleted, in seconds since 1970.
+    /// When it is deleted, in seconds since 1970. It is infinite for a row that never expires.
     pub expires: f64,
     /// Whether it has run as a resumable task. `None` from a worker that lacks the task's code, and from celeriac
     /// 0.4.0.
@@ -48,7 +49,8 @@ pub struct FailedTask {
 impl FailedTask {
     /// A message that runs the task again under a new id. The old id may be revoked, or counted by a chord.
     ///
-    /// The body stays as it is, with the rest of a chain and with a signature.
+    /// The body stays as it is, with the rest of a chain and with a signature. `envelope_again` in the PostgreSQL schema
+    /// makes the same changes to the message in a row.
     pub fn again(&self, id: &str) -> TaskMessage {
         let mut message = self.message.clone();
         forget_deliveries(&mut message);
@@ -116,8 +118,7 @@ impl FailedTask {
             had_checkpoints: had_checkpoints.or(message.headers.get(HANDOVERS).map(|_| true)),
             lacks_outcome: failure.get("lacks_outcome").is_some_and(Value::is_true),
             is_refused: failure.get("refused").is_some_and(Value::is_true),
-            // No content type is accepted, so a body that looks like protocol 1 is not decoded, and stays as it is.
-            message: TaskMessage::decode(message, &Accept::new([""; 0]).ok()?).ok()?,
+            message: as_task(message)?,
             queue: text("queue")?,
             app: text("app"),
             worker: text("worker").unwrap_or_default(),
@@ -127,6 +128,28 @@ impl FailedTask {
             expires: time("expires_ms")?,
         })
     }
+
+    /// `None` for a message that is no task.
+    pub(super) fn of_row(row: FailedRecord) -> Option<Self> {
+        Some(FailedTask {
+            had_checkpoints: row.message.headers.get(HANDOVERS).map(|_| true),
+            lacks_outcome: false,
+            is_refused: false,
+            message: as_task(row.message)?,
+            queue: row.queue,
+            app: None,
+            worker: row.worker,
+            exception: true_exception(&row.error, &row.traceback).to_owned(),
+            traceback: row.traceback,
+            failed: row.failed,
+            expires: row.expires,
+        })
+    }
+}
+
+/// No content type is accepted, so a body that looks like protocol 1 is not decoded, and stays as it is.
+fn as_task(message: Message) -> Option<TaskMessage> {
+    TaskMessage::decode(message, &Accept::new([""; 0]).ok()?).ok()
 }
 
 /// The exception to show for a failure. For a lost process and a hard time limit, Celery's event `task-failed` has only

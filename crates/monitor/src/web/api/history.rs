@@ -11,6 +11,7 @@ use rusqlite::Connection;
 use serde_json::json;
 
 use super::answer::{Answer, JSON, Shared, json};
+use crate::collect::missed;
 use crate::history::tasks::{self, Listing};
 use crate::history::{Filter, State as TaskState, Task, Term};
 use crate::web::request::{Parameters, Refusal};
@@ -106,8 +107,8 @@ pub(super) async fn types(State(site): Shared) -> Answer {
 
 pub(super) async fn info(State(site): Shared, Path(id): Path<String>) -> Answer {
     let unknown = Refusal(StatusCode::NOT_FOUND, format!("Unknown task '{id}'"));
-    let read = move |db: &Connection| tasks::by_id(db, &id)?.map(|task| as_in_flower(db, &task)).transpose();
-    json(&site.monitor.history.read(read).await?.ok_or(unknown)?)
+    let task = missed::find(&site.monitor, &id).await?.ok_or(unknown)?;
+    json(&site.monitor.history.read(move |db| as_in_flower(db, &task)).await?)
 }
 
 /// A task with the fields that Flower returns (`celery/events/state.py`, `Task.as_dict`).

@@ -18,6 +18,7 @@ use super::show::{When, filter, megabytes, number, seconds, tasks_path};
 use super::tasks::Row;
 use crate::actions::retry::{is_candidate, queue_by_result};
 use crate::answers::running::{Checkpoint, Process, Progress, why_it_waits};
+use crate::collect::missed;
 use crate::history::{Attempt, State as TaskState, Task, tasks};
 use crate::limits::keys::Keys;
 use crate::web::site::Site;
@@ -71,21 +72,21 @@ struct Node {
 }
 
 pub(crate) async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, frame: Frame) -> Page {
-    let wanted = id.clone();
-    let read = move |db: &Connection| {
-        tasks::by_id(db, &wanted)?.map(|task| Ok((tree(db, &task)?, task))).transpose()
-    };
-    let Some((tree, task)) = site.monitor.history.read(read).await? else {
-        // A task without events may wait in the limit store or in a worker.
+    let found = missed::find(&site.monitor, &id).await?;
+    // A task without events may wait in the limit store or in a worker, which tell more than the broker's database.
+    if found.as_ref().is_none_or(|task| task.seq == 0 && task.attempts.is_empty()) {
         if let Some(keys) = keys_of(&site, &id).await {
             return limits::page(frame, &id, Some(Ok(keys)));
         }
         if let Some(reason) = reason(&site, &id).await {
             return message(frame, StatusCode::OK, "This task has not started", &reason);
         }
+    }
+    let Some(task) = found else {
         let text = "No event of this task has arrived, or it is too old. It appears here when a worker starts it, at the latest.";
         return message(frame, StatusCode::NOT_FOUND, "No such task", text);
     };
+    let (tree, task) = site.monitor.history.read(move |db| Ok((tree(db, &task)?, task))).await?;
     let retry = match is_candidate(&task) {
         false => None,
         true if task.is_kept => Some(Ok("A retry sends the original message under a new id.".to_owned())),

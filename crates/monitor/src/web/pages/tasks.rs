@@ -6,9 +6,11 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::State;
 use celeriac_worker::wall::now;
+use uuid::Uuid;
 
 use super::frame::{Frame, Page, render};
 use super::show::{When, seconds, tasks_path};
+use crate::collect::missed;
 use crate::history::{Filter, State as TaskState, Task, Term, tasks, unfinished};
 use crate::text::{arguments, count, counted, cut};
 use crate::web::request::Parameters;
@@ -101,6 +103,10 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     // `before` is the row number below which this page begins, and `all` asks for the thorough search of text.
     let (text, before) = (query.get("q").unwrap_or_default().trim(), query.parsed::<i64>("before", "int")?);
     let (is_thorough, history) = (query.flag("all")?, &site.monitor.history);
+    // A pasted id may be that of a task whose events were missed.
+    if Uuid::try_parse(text).is_ok() {
+        missed::find(&site.monitor, text).await?;
+    }
     let (parsed, counts) = (Filter::parse(text, now()), history.counts());
     let (filter, error) = (parsed.clone().ok(), parsed.err());
     let chosen = filter.iter().flat_map(|filter| &filter.0).find_map(|term| match term {

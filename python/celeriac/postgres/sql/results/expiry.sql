@@ -8,7 +8,9 @@ $$;
 CREATE OR REPLACE FUNCTION @schema@.is_under_way(_id text) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM @schema@.message WHERE task_id = _id) OR EXISTS (SELECT FROM @schema@.run WHERE task_id = _id)
-        OR EXISTS (SELECT FROM @schema@.limit_entry WHERE task_id = _id);
+        OR EXISTS (SELECT FROM @schema@.limit_entry WHERE task_id = _id)
+        -- The retry of a failed task continues from the checkpoint of the old id.
+        OR EXISTS (SELECT FROM @schema@.result WHERE id = _id AND facts IS NOT NULL AND (expires_at <= now()) IS NOT TRUE);
 END
 $$;
 
