@@ -1,14 +1,24 @@
 """The Celery app that celeriac runs. The benchmark starts its worker, and copies its messages in SQL."""
 
 import asyncio
+import os
 
 import celeriac.postgres  # noqa: F401
 from celery import Celery
 from contest import URL, obey, run_task
-from tally import ORDER
+from tally import ORDER, count
 
-app = Celery("with_celeriac", broker=URL)
+# Like its peers, it acknowledges a task after its end, and keeps a record of it.
+app = Celery("with_celeriac", broker=URL, backend=URL)
+app.conf.update(task_acks_late=True, result_expires=int(os.environ.get("RESULT_EXPIRES", 86_400)))
 task = app.task(name="tasks.count")(run_task)
+early = app.task(name="tasks.early", acks_late=False)(run_task)
+
+
+@app.task(name="tasks.fail", throws=(ValueError,))
+def fail() -> None:
+    count()
+    raise ValueError("it broke")
 
 
 class Celeriac:

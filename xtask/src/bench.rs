@@ -51,11 +51,12 @@ const BENCHMARKS: [Benchmark; 13] = [
         "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
     ("library", "--count 30000 --rounds 3", library::library,
         "the Rust library beside apalis: speed, the costs of a task, and cold build; a chord of 10,000 beside Celery"),
-    ("postgres", "--count 8000 --backlog 1000000 --rounds 3 --program - --rust-program -", postgres::postgres,
-        "PostgreSQL as the broker, beside PgQueuer, Procrastinate and Awa: full queues, idle workers, and `--backlog` \
-         countdowns or waiting tasks"),
+    ("postgres", "--count 8000 --chords 10000 --backlog 1000000 --rounds 3 --program - --rust-program -", postgres::postgres,
+        "broker and results in PostgreSQL: a Django app beside Celery on Redis; full queues and idle workers beside PgQueuer, \
+         Procrastinate and Awa; `--chords` waiting chords; and `--backlog` countdowns or waiting tasks"),
     ("postgres-growth", "--minutes 30 --rate 200 --program -", postgres::growth,
-        "the sizes of the broker's tables and indexes under `--rate` tasks a second, with events, countdowns and revokes"),
+        "the sizes of all tables and indexes under `--rate` tasks a second, with results, workflows, failures, events, \
+         countdowns, revokes, and an old snapshot"),
     ("beat", "--count 10000 --rounds 3 --program -", beat::beat,
         "`--count` periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,

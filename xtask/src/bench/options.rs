@@ -34,13 +34,18 @@ impl Options {
         value.parse().ok().with_context(|| format!("invalid value for {name}: {value}"))
     }
 
+    /// Whether the part with this name is to run.
+    pub fn selects(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| only == name)
+    }
+
     /// Those of the `parts` that `--only` selects.
     pub fn select<T>(&self, mut parts: Vec<T>, name: impl Fn(&T) -> &str) -> Result<Vec<T>> {
         let names: Vec<_> = parts.iter().map(&name).collect();
         for only in &self.only {
             ensure!(names.contains(&only.as_str()), "{only} is not one of {}", names.join(", "));
         }
-        parts.retain(|part| self.only.is_empty() || self.only.iter().any(|only| only == name(part)));
+        parts.retain(|part| self.selects(name(part)));
         Ok(parts)
     }
 }

@@ -1,12 +1,14 @@
-//! PostgreSQL as the broker, beside task queues that were made for it.
+//! PostgreSQL as the broker and the result store, beside Celery on Redis and task queues that were made for it.
 
 mod backlog;
+mod chords;
 mod contender;
 mod growth;
 mod idle;
 pub mod server;
 mod targets;
 mod trial;
+mod whole_app;
 
 use anyhow::Result;
 
@@ -41,13 +43,21 @@ pub fn postgres(options: &Options) -> Result<()> {
         })
     };
     let backlogs = Backlogs::new(programs, server, count, options.get("--backlog")?);
+    let chords: u32 = options.get("--chords")?;
     let rows = vec![
+        Row::new("whole-app", whole_app::STACKS, |stack| {
+            whole_app::measure(*stack, programs, server, count / 4)
+        }),
         drained("serial", &SERIAL, count),
         drained("adaptive", &ADAPTIVE, 5 * count),
         drained("rust", &RUST, 10 * count),
         Row::together("idle", SERIAL.map(|(name, _)| name.to_owned()).into(), |_| {
             idle::measure(&SERIAL.map(|(_, contender)| contender), programs, server)
         }),
+        Row::together("chords", chords::NAMES.map(str::to_owned).into(), |_| {
+            chords::measure(programs, server, chords)
+        })
+        .once(),
         // It comes last, because the server is busy with its large tables for a while.
         Row::new("backlog", backlog::KINDS, |kind| backlogs.drain(*kind)),
     ];

@@ -13,7 +13,7 @@ use crate::setup::{setup, tools};
 /// Where all tasks find `tally.py`, seen from `benches/postgres`.
 pub const TALLY_FOLDER: &str = "../workloads";
 
-/// Each runs its tasks in two processes. Numbers are those of one process.
+/// Each runs its tasks in two processes, acknowledges them at their end, and keeps a record. Numbers are those of one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Contender {
     Procrastinate,
@@ -62,12 +62,16 @@ impl Programs {
         Ok(Programs { python, celeriac, rust_worker: PathBuf::new(), peers: PathBuf::new() })
     }
 
+    /// With what the selected rows need.
     pub fn with_peers(options: &Options) -> Result<Self> {
-        Ok(Programs {
-            rust_worker: chosen_by(options, "--rust-program", RUST_WORKER)?,
-            peers: tools("postgres-peers", "benches/postgres/requirements.txt")?,
-            ..Self::new(options)?
-        })
+        let mut programs = Self::new(options)?;
+        if options.selects("rust") {
+            programs.rust_worker = chosen_by(options, "--rust-program", RUST_WORKER)?;
+        }
+        if ["serial", "adaptive", "rust", "idle"].iter().any(|row| options.selects(row)) {
+            programs.peers = tools("postgres-peers", "benches/postgres/requirements.txt")?;
+        }
+        Ok(programs)
     }
 
     /// Runs a command of `benches/postgres/contest.py`.
@@ -79,7 +83,10 @@ impl Programs {
     pub fn workers(&self, launcher: &Launcher, contender: Contender, url: &str) -> Vec<Command> {
         let peers = |slots: u32| [0, 1].map(|_| self.script(launcher, contender, &format!("work {slots}")));
         let app = || launcher.command(&self.celeriac, "-A with_celeriac worker -c 2");
-        let rust = |name| launcher.command(&self.rust_worker, &format!("-b {url} worker -c 100 -n {name}"));
+        let rust = |name| {
+            let line = format!("-b {url} --result-backend {url} worker -c 100 -n {name} task_acks_late=true");
+            launcher.command(&self.rust_worker, &line)
+        };
         match contender {
             Contender::Procrastinate => peers(1).into(),
             Contender::PgQueuer { batch: slots } | Contender::Awa { slots } => peers(slots).into(),

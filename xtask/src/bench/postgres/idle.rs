@@ -17,7 +17,7 @@ pub const QUERIES: &str = "queries/s";
 /// So many tasks are timed.
 const SAMPLES: u64 = 15;
 /// Workers poll more often after a task.
-const CALM: Duration = Duration::from_secs(1);
+pub const CALM: Duration = Duration::from_secs(1);
 const SPAN: Duration = Duration::from_secs(6);
 
 /// All workers run at once, and get their tasks in turn.

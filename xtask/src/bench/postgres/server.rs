@@ -49,6 +49,14 @@ impl Server {
         ))
     }
 
+    /// The milliseconds that they have taken.
+    pub fn query_time(&self, database: &str) -> Result<f64> {
+        self.number(&format!(
+            "SELECT coalesce(sum(total_exec_time), 0) FROM pg_stat_statements, pg_database
+             WHERE dbid = oid AND datname = '{database}'"
+        ))
+    }
+
     /// The clients that are connected to a database.
     pub fn connections(&self, database: &str) -> Result<f64> {
         self.number(&format!(

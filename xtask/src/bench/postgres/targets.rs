@@ -1,7 +1,9 @@
 //! The table of the manual, and a target for each of its lines.
 
+use super::chords::{QUERY_TIME, WORKER_CPU};
 use super::idle::{QUERIES, WAIT};
 use super::trial::{RATE, SERVER_CPU};
+use super::whole_app::{GET, IN_CHAINS, LARGE_CHORD, SEND_IN_GROUP, SMALL_CHORD};
 use crate::bench::driver::{Figures, Measured, shown};
 use crate::bench::table::median;
 
@@ -20,13 +22,22 @@ enum Target {
 type Line = (&'static str, &'static str, &'static str, &'static str, Target);
 
 #[rustfmt::skip]
-const LINES: [Line; 8] = [
-    ("tasks a second, two at once", "serial", "celeriac", RATE, Target::AtLeast(2.0)),
+const LINES: [Line; 17] = [
+    ("tasks a second of a Django app", "whole-app", "celeriac", RATE, Target::AtLeast(3.0)),
+    ("the same in chains", "whole-app", "celeriac", IN_CHAINS, Target::AtLeast(2.5)),
+    ("`delay().get()`, ms", "whole-app", "celeriac", GET, Target::AtMost(1.5)),
+    ("a chord of 10, ms", "whole-app", "celeriac", SMALL_CHORD, Target::AtMost(0.7)),
+    ("a chord of 1,000, ms", "whole-app", "celeriac", LARGE_CHORD, Target::AtMost(0.33)),
+    ("sending a task of a large group, ms", "whole-app", "celeriac", SEND_IN_GROUP, Target::AtMost(0.5)),
+    ("tasks a second, two at once", "serial", "celeriac", RATE, Target::AtLeast(3.0)),
     ("the server's CPU time for such a task, µs", "serial", "celeriac", SERVER_CPU, Target::AtMost(0.6)),
     ("tasks a second with adaptive delivery", "adaptive", "celeriac", RATE, Target::AtLeast(1.25)),
     ("tasks a second in Rust", "rust", "celeriac", RATE, Target::AtLeast(1.0)),
     ("an idle worker starts a task after, ms", "idle", "celeriac", WAIT, Target::AtMost(2.0)),
     ("its queries a second", "idle", "celeriac", QUERIES, Target::Limit(3.0)),
+    ("its queries a second beside waiting chords", "chords", "waiting", QUERIES, Target::AtMost(1.1)),
+    ("their time in the server, ms a second", "chords", "waiting", QUERY_TIME, Target::AtMost(1.5)),
+    ("its own CPU time, ms a second", "chords", "waiting", WORKER_CPU, Target::AtMost(1.5)),
     ("tasks a second behind the countdowns", "backlog", "countdowns", RATE, Target::AtLeast(0.8)),
     ("tasks a second with the waiting tasks", "backlog", "waiting", RATE, Target::AtLeast(0.8)),
 ];
@@ -72,12 +83,12 @@ mod tests {
         let contenders = vec![
             contender("fast", 500.0, 2000.0),
             contender("thrifty", 400.0, 1000.0),
-            contender("celeriac", 1000.0, 700.0),
+            contender("celeriac", 1500.0, 700.0),
         ];
         let measured = [Measured { row: "serial".to_owned(), contenders }];
         let lines: Vec<_> = LINES.iter().filter_map(|line| text(line, &measured)).collect();
         assert_eq!(lines.len(), 2);
-        assert!(lines[0].ends_with("| fast: 500 | 1000 (2.00) | at least 2 times |"), "{lines:?}");
+        assert!(lines[0].ends_with("| fast: 500 | 1500 (3.00) | at least 3 times |"), "{lines:?}");
         assert!(
             lines[1].ends_with("| thrifty: 1000 | 700 (0.70) | at most 0.6 times: missed |"),
             "{lines:?}"
