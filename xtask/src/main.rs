@@ -48,11 +48,12 @@ cargo xtask chaos          runs generated deployments on celeriac and on Celery,
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask fuzz           builds the fuzz targets, and runs each for 10 s (--seconds N, names of targets)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
-cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest;
-                           --postgresql, as the first: on that broker
+cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest, after these:
+                           --postgresql: on that broker; --postgresql-results: with that result store;
+                           --program PATH: with that build; --files canvas,tasks: only those
 cargo xtask stored         continues from what earlier versions have left in brokers and stores (--help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
-                           --prebuilt: only its requests, to the example `tutorial`
+                           --prebuilt: with the working tree, and the command `celeriac` of the tests
                            --move: the guide that moves a task, with seeded workflows
 cargo xtask wheel          installs the checkout by pip, and runs an app; --git: from a git URL; --sdist: from the sdist;
                            --debug: with the build of the tests, and the pure Python wheel too

@@ -1,5 +1,5 @@
 //! The steps of `verify`. The plain form has 90 minutes on two cores, so beyond the build of `.ci/run` it compiles only
-//! the fuzz targets and the neighbours.
+//! the fuzz targets, the neighbours and the Rust tutorial.
 
 /// Tasks of `cargo xtask` that have one outcome and one log.
 pub struct Step {
@@ -15,7 +15,7 @@ pub const QUARTER: &str = "QUARTER";
 
 /// Both forms run these.
 pub const COMMON: &[Step] = &[
-    Step::new("snippets", "the snippets of the manual, and the requests of the Rust tutorial", &["snippets", "tutorial --prebuilt"]),
+    Step::new("snippets", "the snippets of the manual, and the Rust tutorial with the working tree", &["snippets", "tutorial --prebuilt"]),
     Step::new("wheel", "what pip installs", &["wheel --debug"]),
     Step::new("browser", "the monitor in Chromium, behind nginx, and its alerts", &["browser"]),
     Step::new("parity", "each situation on Celery's worker and on ours", &["parity", "parity --only results --without-fast-paths"]),
@@ -63,6 +63,17 @@ pub const LONG: &[Step] = &[
         "Celery's own integration tests on PostgreSQL",
         &["upstream --postgresql"],
     ),
+    Step::new(
+        "upstream-results",
+        "the same with the results in PostgreSQL, on that broker and on RabbitMQ",
+        &["upstream --postgresql --postgresql-results", "upstream --postgresql-results"],
+    ),
+    Step::new(
+        "one-commit",
+        "workflows in PostgreSQL under faults: 20 new seeds directly and behind PgBouncer, in Python and in Rust",
+        &["test postgres_workers::faults::python postgres_workers::faults::rust --test-threads 2"],
+    )
+    .with(&[("CELERIAC_TEST_SEEDS", "20")]),
     Step::new("tests", "the tests of the tier long", &["test --long"]),
     Step::new(
         "rabbitmq-4",
