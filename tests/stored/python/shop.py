@@ -41,6 +41,18 @@ def send_chord(prefix: str) -> None:
     app.send_task("tasks.noop", queue=f"{prefix}early", link=[chord(parts, body)])
 
 
+def save_group(store: str) -> None:
+    app.conf.result_backend = store
+    app.backend.mark_as_done("grouped-success", TYPED)
+    app.backend.mark_as_failure("grouped-failure", ValueError("Grüße"))
+    app.GroupResult("saved", [app.AsyncResult(f"grouped-{end}") for end in ("success", "failure")]).save()
+
+
+def show_group(store: str) -> None:
+    app.conf.result_backend = store
+    print([(result.id, result.state, result.result) for result in app.GroupResult.restore("saved").results])
+
+
 def redeliver():
     """Sends the same message each time, takes it and returns it."""
     # kombu writes only plain JSON to SQLite. Version 0.2.0 misreads AMQP's decimals, and hashes what it has read.

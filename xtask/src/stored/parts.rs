@@ -9,6 +9,7 @@ mod limits;
 mod messages;
 mod postgres;
 mod recovery;
+mod results;
 mod revokes;
 mod schedules;
 mod tasks;
@@ -29,7 +30,7 @@ type Check = fn(&Deployment<'_>, &Value) -> Result<()>;
 type Part = (&'static str, &'static [&'static str], Write, Check);
 
 /// Those that kill a worker come last, so that the data is as a kill leaves it.
-const PARTS: [Part; 15] = [
+const PARTS: [Part; 18] = [
     ("history", &["sqlite"], history::write, history::check),
     ("chord", &["sqlite"], tasks::begin_chord, tasks::finish_chord),
     // Where a broker may lose its last writes, a worker notes no acknowledgement.
@@ -41,6 +42,9 @@ const PARTS: [Part; 15] = [
     ("chord in Celery's tables", &["rabbitmq"], postgres::begin_in_celery, postgres::finish),
     ("chord in Django's tables", &["redis"], postgres::begin_in_django, postgres::finish),
     ("chord in Redis", &["redis"], tasks::begin_redis_chord, tasks::finish_redis_chord),
+    ("chord in PostgreSQL", &["postgresql"], results::begin_chord, results::finish_chord),
+    ("saved group", &["postgresql"], results::save_group, results::restore_group),
+    ("failure in its row", &["postgresql"], results::record_failure, results::retry_from_row),
     ("waiting messages", &BROKERS, messages::send, messages::run_waiting),
     ("revokes", &BROKERS, revokes::write, revokes::check),
     ("held messages", &BROKERS, messages::hold, messages::run_held),

@@ -80,8 +80,9 @@ pub fn keep_failure(site: &Deployment<'_>) -> Result<Value> {
 pub fn retry_failure(site: &Deployment<'_>, expected: &Value) -> Result<()> {
     keeps_fields(expected, site.list("failed")?.first().context("no task is kept")?)?;
     let worker = site.worker("-Q failing");
-    site.run(CELERIAC, "failed retry --all")?;
+    let id = expected["id"].as_str().context("an id")?;
+    site.run(CELERIAC, &format!("failed retry {id}"))?;
     worker.wait_for_line("ValueError('Grüße')", DEADLINE);
-    ensure!(site.list("failed")?.is_empty(), "the task is still kept");
+    ensure!(site.list("failed")?.iter().all(|kept| kept["id"] != id), "the task is still kept");
     stop(&worker)
 }
