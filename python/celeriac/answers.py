@@ -23,13 +23,13 @@ class StoredAsRevoked(Ignore):
 
 def answer(token, returned, value, since, rss, exit_state="exit"):
     """The answer for what the tracer returned, or for the exception that came out of it; the job began at `since`."""
-    runtime, failed = None, True
+    runtime, failed, end = None, True, ()
     if returned:
-        failed, value, runtime = value
+        failed, value, runtime, *end = value
     if runtime is None:  # the tracer measures successes alone
         runtime = (monotonic_ns() - since) / 1e9
     if not failed:
-        return token, "ok", runtime, cut(value or ""), "", rss
+        return token, "ok", runtime, cut(value or ""), "", rss, *(end[0] if end else ())
     error = exception(value)
     if returned or isinstance(error, (Reject, Ignore, Retry)):  # a handler of the task's may raise these
         state, first, second = failure(value)

@@ -75,7 +75,7 @@ class Jobs:
     def run(self, token: int, *call: Any) -> None:
         """An exception that escapes the tracer ends the job by `put`."""
         self.begin(token)
-        outcome = guards.trace_job(*call)
+        outcome = guards.trace_job(token, *call)
         self.end(token, True, outcome)  # True: the tracer has returned
 
     def begin(self, token: int) -> None:

@@ -7,12 +7,14 @@
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use celeriac_protocol::Message;
+use tokio::task::futures::TaskLocalFuture;
 
 use crate::Error;
 use crate::lock::lock;
 
 tokio::task_local! {
-    static COLLECTOR: Arc<Collector>;
+    static COLLECTOR: Option<Arc<Collector>>;
 }
 
 /// Messages and writes in the format of `sql/broker/sending.sql`.
@@ -41,12 +43,33 @@ pub trait Commits: Send + Sync {
 }
 
 /// A task that starts.
-#[derive(Debug)]
 pub struct Start {
-    pub task_id: String,
-    pub queue: Arc<str>,
-    /// Whether its message is acknowledged now, and not by its end.
+    pub task: Arc<dyn Received>,
+    /// The worker's name.
+    pub worker: Arc<str>,
+    /// Whether its end does not depend on its message, which is usually acknowledged now.
     pub is_early: bool,
+    pub entry: Option<Arc<HeldEntry>>,
+}
+
+/// A task from a limit store that shares its schema with the task's broker. Its permit stands for the ownership of a row.
+#[derive(Debug)]
+pub struct HeldEntry {
+    /// These three say which row it has been, as in a [`HeldRow`](crate::HeldRow).
+    pub database: String,
+    pub schema: String,
+    pub row: i64,
+    pub id: String,
+    pub permit: String,
+}
+
+/// A task that a worker has received. Most runs never need its details or its message.
+pub trait Received: Send + Sync {
+    fn id(&self) -> &str;
+    fn queue(&self) -> &Arc<str>;
+    /// The JSON that `sql/results/writes.sql` describes.
+    fn details(&self, worker: &str) -> Vec<u8>;
+    fn message(&self) -> Message;
 }
 
 /// One run of a task. It outlasts the connection that has delivered the task. The database shows it as running until it
@@ -133,7 +156,7 @@ impl Collector {
 
     /// The one that takes what the current future writes to this database.
     pub fn of(database: &str) -> Option<Arc<Self>> {
-        let current = COLLECTOR.try_with(Arc::clone).ok()?;
+        let current = COLLECTOR.try_with(Option::clone).ok()??;
         (*current.database == *database && current.is_open()).then_some(current)
     }
 
@@ -155,7 +178,10 @@ impl Collector {
     }
 }
 
-/// Runs a future whose messages and writes go to this collector.
-pub fn collecting<F: Future>(collector: Arc<Collector>, future: F) -> impl Future<Output = F::Output> {
-    COLLECTOR.scope(collector, future)
+/// Runs a future whose messages and writes go to this collector, if there is one.
+pub fn collecting<F: Future>(
+    collector: impl Into<Option<Arc<Collector>>>,
+    future: F,
+) -> TaskLocalFuture<Option<Arc<Collector>>, F> {
+    COLLECTOR.scope(collector.into(), future)
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use celeriac_broker::commit::Collector;
 use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
-use celeriac_broker::parts::{Labels, Marks, Notes, TaskRows, label_exchange};
+use celeriac_broker::parts::{Labels, Marks, Notes, TaskRecords, TaskRows, label_exchange};
 use celeriac_broker::revocation::Stamp;
 use celeriac_broker::{
     Address, Binding, Connection, ConnectionState, Countdowns, Error, Inbox, LeaseTerms, Prefetch, Published,
@@ -20,7 +21,7 @@ use celeriac_protocol::Message;
 use tokio::sync::OnceCell;
 use tokio_postgres::types::Type;
 
-use crate::consume::{LostOwners, Owner, PostgresSession};
+use crate::consume::{Owner, Owners, PostgresSession};
 use crate::ledger::{self, PostgresCandidate};
 use crate::life::{self, Life};
 use crate::link::{Parameter, column};
@@ -40,7 +41,7 @@ pub(crate) struct PostgresConnection(Arc<Shared>);
 
 struct Shared {
     server: Arc<Server>,
-    lost: Arc<LostOwners>,
+    owners: Owners,
     life: Arc<Life>,
     /// How a worker's messages return after its silence or death. It is `None` unless this is a worker's connection.
     terms: Option<LeaseTerms>,
@@ -52,15 +53,15 @@ impl PostgresConnection {
     /// Call it on the transport's runtime.
     pub(crate) async fn open(
         server: Arc<Server>,
-        lost: Arc<LostOwners>,
+        owners: Owners,
         terms: Option<LeaseTerms>,
     ) -> Result<Self, Error> {
         let link = server.requests().await?;
         let life = Life::begin(link.clone(), Outbox::start(server.clone(), link.clone()));
         let connection =
-            PostgresConnection(Arc::new(Shared { server, lost, life, terms, owner: OnceCell::new() }));
+            PostgresConnection(Arc::new(Shared { server, owners, life, terms, owner: OnceCell::new() }));
         // Requeues what lost connections of this process have held, without waiting for their leases to end.
-        connection.0.lost.release_clients(&link).await?;
+        connection.0.owners.lost.release_clients(&link).await?;
         if terms.is_some() {
             connection.owner().await?;
         }
@@ -70,10 +71,10 @@ impl PostgresConnection {
     async fn owner(&self) -> Result<Arc<Owner>, Error> {
         let shared = self.0.clone();
         IO.run(async move {
-            let Shared { server, lost, life, terms, owner } = &*shared;
+            let Shared { server, owners, life, terms, owner } = &*shared;
             life.link()?;
             owner
-                .get_or_try_init(|| Owner::register(server, lost.clone(), life.clone(), *terms))
+                .get_or_try_init(|| Owner::register(server, owners.clone(), life.clone(), *terms))
                 .await
                 .cloned()
         })
@@ -123,8 +124,13 @@ impl Connection for PostgresConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        let sending =
-            self.0.life.outbox()?.send(Outgoing::new(address, message, self.0.server.target.order)?);
+        let target = &self.0.server.target;
+        let message = Outgoing::new(address, message, target.order)?;
+        if let Some(collector) = Collector::of(&target.database) {
+            collector.add(&row::batch([&message])?);
+            return Ok(Published::Accepted);
+        }
+        let sending = self.0.life.outbox()?.send(message);
         // The answer is the number of queues that the message has reached.
         Ok(if sending.await? == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
     }
@@ -281,6 +287,10 @@ impl Labels for PostgresConnection {
 
 #[async_trait]
 impl TaskRows for PostgresConnection {
+    fn records(&self) -> &dyn TaskRecords {
+        &*self.0.life
+    }
+
     async fn countdowns(&self, queue: &str, limit: usize) -> Result<Countdowns, Error> {
         let parameters: [Parameter<'_>; 2] = [(&queue, Type::TEXT), (&MOST_COUNTED, Type::INT4)];
         let count: i64 =

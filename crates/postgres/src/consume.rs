@@ -9,18 +9,23 @@
 //! | `poll`, `wakeups` | one poll with its answer, and what makes one due early |
 //! | `owner` | registers, polls until the connection ends, and leaves |
 //! | `lost` | what a later connection does for an owner that has lost its own |
+//! | `run`, `ends` | a task's end, which a poll commits |
+//! | `runs`, `worker` | which tasks run, across the connections of a worker |
 
+mod ends;
 mod held;
 mod lost;
 mod owner;
 mod pace;
 mod poll;
+mod run;
+mod runs;
 mod session;
 mod sources;
 mod state;
 mod wakeups;
+mod worker;
 
-pub(crate) use self::lost::LostOwners;
-pub(crate) use self::owner::Owner;
+pub(crate) use self::owner::{Owner, Owners};
 pub(crate) use self::session::PostgresSession;
 pub(crate) use self::sources::Strategy;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::life::Life;
 use crate::link::{Link, Parameter, column};
-use crate::row::{Batch, Outgoing};
+use crate::row::{self, Outgoing};
 use crate::topology::outcome;
 
 /// The pause between two attempts of an election. Each worker may have a scheduler that stands by.
@@ -73,7 +73,8 @@ impl Candidate for PostgresCandidate {
         let message =
             message.map(|(address, message)| Outgoing::new(&address, message, order)).transpose()?;
         let (key, value) = (key.as_bytes(), value.as_deref().map(str::as_bytes));
-        let Batch { facts, bytes } = Batch::of(&message)?;
+        let batch = row::batch(&message)?;
+        let (facts, bytes) = (batch.facts(), batch.bytes());
         let parameters = self.with(&[
             (&key, Type::BYTEA),
             (&value, Type::BYTEA),

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_postgres::types::Type;
 
 use crate::link::{Link, column};
-use crate::row::{Batch, Outgoing};
+use crate::row::{self, Outgoing};
 use crate::server::Server;
 
 const MAX_MESSAGES: usize = 500;
@@ -70,7 +70,8 @@ async fn deliver(server: &Server, link: &Link, batch: Vec<Parcel>) {
 
 /// Returns the number of copies of each message, which is negative if its exchange does not exist.
 async fn publish(server: &Server, link: &Link, batch: &[Parcel]) -> Result<Vec<i32>, Error> {
-    let Batch { facts, bytes } = Batch::of(batch.iter().map(|(message, _)| message))?;
+    let batch = row::batch(batch.iter().map(|(message, _)| message))?;
+    let (facts, bytes) = (batch.facts(), batch.bytes());
     let answer =
         link.row("CALL @schema@.send_all($1, $2)", &[(&facts, Type::TEXT), (&bytes, Type::BYTEA)]).await?;
     // Wakes this process's own consumers of the queues that got messages.

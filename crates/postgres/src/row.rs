@@ -4,6 +4,7 @@
 use std::sync::Once;
 
 use bytes::Bytes;
+use celeriac_broker::commit::Batch;
 use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_broker::revocation::is_storable;
 use celeriac_broker::{Address, Envelope, Error, Topology};
@@ -42,12 +43,11 @@ pub(crate) struct Outgoing {
     kind: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     bindings: Vec<(String, String)>,
-}
-
-/// The facts of some messages as JSON, and their bytes.
-pub(crate) struct Batch {
-    pub facts: String,
-    pub bytes: Vec<u8>,
+    /// The kind and the id of the write to the result store that stores this message instead of sending it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    write: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
 }
 
 impl Outgoing {
@@ -102,17 +102,24 @@ impl Outgoing {
         self
     }
 
+    pub(crate) fn into_write(self, kind: &'static str, id: &str) -> Self {
+        Outgoing { write: Some(kind), id: Some(text(id)), ..self }
+    }
+
+    pub(crate) fn add_to(&self, batch: &mut Batch) -> Result<(), Error> {
+        batch.push(&serde_json::to_string(self).map_err(Error::unfit)?, &self.envelope, &self.body);
+        Ok(())
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.envelope.len() + self.body.len()
     }
 }
 
-impl Batch {
-    pub(crate) fn of<'a>(messages: impl IntoIterator<Item = &'a Outgoing>) -> Result<Self, Error> {
-        let messages = Vec::from_iter(messages);
-        let parts = Vec::from_iter(messages.iter().flat_map(|one| [&*one.envelope, &*one.body]));
-        Ok(Batch { facts: serde_json::to_string(&messages).map_err(Error::unfit)?, bytes: parts.concat() })
-    }
+/// A batch of these messages.
+pub(crate) fn batch<'a>(messages: impl IntoIterator<Item = &'a Outgoing>) -> Result<Batch, Error> {
+    let mut batch = Batch::default();
+    messages.into_iter().try_for_each(|message| message.add_to(&mut batch)).map(|()| batch)
 }
 
 /// Replaces null characters, which no text of PostgreSQL can hold.

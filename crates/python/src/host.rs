@@ -9,6 +9,7 @@ mod batch;
 mod call;
 mod checkpoints;
 mod child;
+pub(crate) mod commits;
 mod error;
 mod event;
 mod find;

@@ -126,6 +126,8 @@ impl Pool {
         }
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
         let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
+        let pool = Arc::downgrade(&state);
+        main.writer().serve_commits(Box::new(move |token| pool.upgrade()?.lock().committer(token)));
         let is_green = ["gevent", "eventlet"].contains(&main.pool_name());
         let interrupts = Arc::new(Interrupts {
             kind,

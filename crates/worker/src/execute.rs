@@ -19,6 +19,7 @@
 mod ack_ahead;
 mod autoscaler;
 mod backend;
+mod commit;
 mod end;
 mod executor;
 mod finisher;

@@ -6,6 +6,7 @@
 //! All executors begin a task by `start.rs`. `ending.rs` decides how it ends, and `settle.rs` carries that out.
 
 mod announcement;
+mod committer;
 mod deaths;
 mod delivery;
 mod ending;
@@ -27,6 +28,8 @@ mod task_entry;
 use std::sync::Arc;
 
 pub(crate) use self::announcement::Announced;
+pub use self::committer::Committer;
+pub(crate) use self::committer::{Committers, IsShared};
 pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
 pub(crate) use self::delivery::{is_plainly_valid, read};
 pub use self::ending::{Outcome, Settlement};
@@ -56,11 +59,22 @@ pub struct Request {
     pub info: Arc<RequestInfo>,
     pub(crate) ack: AckHandle,
     pub(crate) listing: Listing,
+    committer: Option<Arc<Committer>>,
 }
 
 impl Request {
     pub(crate) fn new(info: Arc<RequestInfo>, ack: AckHandle, listing: Listing) -> Box<Self> {
-        Box::new(Request { info, ack, listing })
+        Box::new(Request { info, ack, listing, committer: None })
+    }
+
+    /// What commits its end, once it has started, if the broker's database has the results too.
+    pub fn committer(&self) -> Option<&Arc<Committer>> {
+        self.committer.as_ref()
+    }
+
+    /// Whether its end is not committed, because its message has to run again or the worker ends.
+    pub(crate) fn is_end_dropped(&self) -> bool {
+        self.committer().is_some_and(|committer| committer.is_dropped())
     }
 
     /// Whether its connection is lost: the broker delivers the message again, whatever is settled here.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 
@@ -41,3 +42,10 @@ def described(connection: Any) -> Description:
     if driver == "amqp" and connection.transport_options.get("confirm_publish"):
         return RABBITMQ
     return BY_DRIVER.get(driver, DEFAULT)
+
+
+def shares_database(app: Any) -> bool:
+    """Whether the app's results are in its broker's schema in PostgreSQL."""
+    with suppress(Exception):  # the first task reports it
+        return str(app.conf.broker_read_url).lower().startswith("postgres") and bool(app.backend.shares_broker())
+    return False

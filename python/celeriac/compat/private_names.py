@@ -29,7 +29,7 @@ WORKER = Feature("a worker", ("",), {
     "celery.app.task": "_backend",
     "celery.app.trace": "__trace__ _loc _localized",
     "celery.apps.worker": "_custom_logging _isatty",
-    "celery.backends.base": "__header__",
+    "celery.backends.base": "__header__ _call_task_errbacks",
     "celery.bootsteps": "_debug _finalize_steps",
     "celery.canvas": "_chain _chord",
     "celery.local": "_get_current_object",

@@ -8,32 +8,22 @@ from __future__ import annotations
 from time import monotonic, monotonic_ns
 from typing import Any
 
-from celery import signals
 from celery._state import _task_stack
-from celery.app import trace
 
 from .. import limits
 from ..compat import policy
-from ..compat.receivers import has_receivers_of_app
-from ..guards import repeats
+from ..guards import hooks, repeats
 from . import redis_states, sentry
 from .path import FastPath
 
 #: The longest run time, in nanoseconds. Beside a longer task, the wait for Redis is negligible.
 MAX_RUN_TIME = 20_000_000
-#: The signals that the tracer sends after it has stored the result.
-SIGNALS = (signals.task_success, signals.task_postrun)
 
 
 class Rules:
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
         self.backend, self.path, self.page = backend, path, page
         self.defers_late_results = policy.of(backend.app).is_adaptive  # only adaptive delivery takes that risk
-        #: A copy of the signals' receivers, which shows when `app_has_receivers` is out of date.
-        self.receivers: Any = None
-        self.app_has_receivers = True
-        #: Whether a task has `on_success` or `after_return`, by its tracer, which keeps the hooks that it had.
-        self.has_hooks: dict[Any, bool] = {}
         #: `deferred.py` sets these: deferring pauses after Redis refuses a write, and needs a recent reply of Redis.
         self.paused_until = self.trusted_until = 0.0
 
@@ -53,13 +43,7 @@ class Rules:
 
     def may_be_read_next(self, task: Any) -> bool:
         """Whether code of the app runs between the result and the task's end, or Sentry may record the write."""
-        if (receivers := (SIGNALS[0].receivers, SIGNALS[1].receivers)) != self.receivers:
-            self.receivers = tuple(map(list, receivers))
-            self.app_has_receivers = any(map(has_receivers_of_app, SIGNALS))
-        if (has_hooks := self.has_hooks.get(task.__trace__)) is None:
-            has_hooks = any(trace.task_has_custom(task, name) for name in ("on_success", "after_return"))
-            self.has_hooks[task.__trace__] = has_hooks
-        return self.app_has_receivers or has_hooks or (self.is_sentry_sending() and sentry.is_sampled())
+        return hooks.OF_SUCCESS.follow(task) or (self.is_sentry_sending() and sentry.is_sampled())
 
     def is_sentry_sending(self) -> bool:
         # `is_watched` means that Sentry has wrapped a function which this fast path bypasses.

@@ -16,16 +16,19 @@ from celery.utils.log import worker_logger
 
 from .. import tracebacks, wire
 from ..compat import policy
+from ..compat.brokers import shares_database
 from . import backend, chords, ending, errbacks, publishing, reachability, repeats
 
 #: The app whose tasks this process runs. A later worker of the same process replaces it.
 served: Any = None
+#: Gives a task its `Commit`, if the results of that app are in its broker's database.
+begin_commit: Any = None
 
 
 def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
     """Guards a process that runs tasks. With a `page`, the writes of a task's end do not count for its time limits."""
-    global served
-    served, ending.page = app, page
+    global served, begin_commit
+    served, ending.page, begin_commit = app, page, None
     publishing.install(messenger)
     repeats.is_on = policy.of(app).skips_repeats
     follow_sentinel(app)
@@ -38,6 +41,11 @@ def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
         guard_store(store)
     except Exception as error:  # a backend that is none of Celery's classes
         worker_logger.warning("Results are neither held during an outage nor counted only once: %r", error)
+    if shares_database(app):
+        from . import commits
+
+        commits.install(store)
+        begin_commit = commits.begin
 
 
 def install_for_celery_pool(app: Any) -> None:
@@ -104,8 +112,11 @@ def storing(task: Any, task_id: Any, may_wait: bool = True) -> Iterator[None]:
         yield
 
 
-def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
-    """Runs a task under the guards. `fast_trace_task` is looked up at each call, since instrumentation replaces it."""
+def trace_job(job: int, name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
+    """Runs a task under the guards. `fast_trace_task` is looked up at each call, since instrumentation replaces it.
+
+    It returns the tracer's outcome, followed by the batch of the task's end if the messenger has yet to commit that.
+    """
     options: dict[str, Any] = {}
     if repeats.may_have_past(request):  # it may have been revoked, or have run before
         repeats.check_revoked(name, task_id, request)
@@ -120,9 +131,14 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
     # This is `ending.of`, inlined for speed.
     token = ending.CURRENT.set(end := ending.Ending(served, name, task_id))
     try:
+        commit = end.commit = begin_commit and begin_commit(repeats.task_of(name), job)
         outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
+        if commit and commit.carried:
+            return (*outcome, commit.carried)
     finally:
         ending.CURRENT.reset(token)
+        if end.commit and end.commit.is_open and end.commit.rows:  # a replacement, or a retry that stores no state
+            end.commit.commit()
         if end.writes or end.channels:  # writes have failed, or RabbitMQ has yet to confirm messages
             end.finish()
         end.is_over = True  # `ending.current()` no longer returns it

@@ -44,7 +44,7 @@ def install(backend: Any) -> None:
         try:
             return original(store, *args, **kwargs)
         except Exception as error:
-            if not ((end := ending.current()) and end.writes and may_wait(end, store, error)):
+            if not ((end := ending.current()) and (end.writes or is_collected(end)) and may_wait(end, store, error)):
                 raise
             return states.PENDING
 
@@ -63,11 +63,13 @@ def mute(cls: type, name: str) -> None:
 
 def guard(cls: type, name: str) -> None:
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
+        if (end := ending.current()) and is_collected(end):
+            return original(backend, *args, **kwargs)
         arguments = dict(zip(METHODS[name], args), **kwargs)
         call, state = partial(original, backend, *args, **kwargs), arguments.get("state")
         if name == "store_result":
             call = partial(store_state, backend, call, arguments.get("task_id"), state)
-        if (end := ending.current()) is None:
+        if end is None:
             return call()
         # `retries.py` needs to know whether this run has stored its own final state.
         end.has_outcome |= state in states.READY_STATES and arguments.get("task_id") == end.id
@@ -83,6 +85,11 @@ def guard(cls: type, name: str) -> None:
 
     method.__name__ = name
     original = replace_once(cls, method)
+
+
+def is_collected(end: Ending) -> bool:
+    """Whether its writes are only collected now, so that none can fail."""
+    return bool(end.commit and end.commit.is_collecting())
 
 
 def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> Any:

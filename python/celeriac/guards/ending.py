@@ -50,6 +50,8 @@ class Ending:
     channels: tuple[Any, ...] = ()
     #: Whether its result has to wait for these confirms, because a message may yet fail the task.
     confirms_first = False
+    #: Collects the end for one commit, if the broker's database has the results too (`commit.py`).
+    commit: Any = None
 
     def __init__(self, app: Any, name: str, task_id: Any) -> None:
         self.app, self.name, self.id = app, name, task_id
@@ -117,6 +119,13 @@ def calling(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         return writing(function, *args, **kwargs)
     finally:
         ending.is_calling = False
+
+
+def concluding(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Like `calling`, for a function after which the task's own code does not go on, so that its messages can wait."""
+    if (ending := current()) and ending.commit and ending.commit.is_open:
+        return ending.commit.collect(function, *args, **kwargs)
+    return calling(function, *args, **kwargs)
 
 
 def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:

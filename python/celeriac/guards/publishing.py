@@ -22,6 +22,7 @@ from .. import versions, wire
 from ..compat.brokers import described
 from ..compat.patch import replace_once
 from ..messenger import sends, writes
+from ..postgres.batches import worker as batches
 from . import confirms, ending, reachability, retries
 from .ending import Ending
 
@@ -58,10 +59,22 @@ def install(packets: wire.Packets | None) -> None:
             raise
 
     original_publish, original = replace_once(Producer, publish), replace_once(Producer, _publish)
+    batches.is_ending, batches.note_outcome = is_ending, note_batch
     for name in ("retry", "replace"):
         guard_end(name)
     for cls in (canvas.Signature, canvas._chain, canvas.group, canvas._chord):
         guard_links(cls)
+
+
+def is_ending() -> bool:
+    return (end := ending.current()) is not None and end.is_writing
+
+
+def note_batch(error: BaseException | None) -> None:
+    """On PostgreSQL, the messages of a task's own group are stored only after `_publish` has returned."""
+    sends.note(is_confirmed=error is None)
+    if error and (end := ending.current()) and reachability.is_refused_for_now(error):
+        report_refusal(end, error)
 
 
 def guard_end(name: str) -> None:
@@ -69,13 +82,16 @@ def guard_end(name: str) -> None:
 
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
-            return ending.calling(original, *args, **kwargs)
+            answer = ending.concluding(original, *args, **kwargs)
         except Reject as reject:
             # Before 5.7, Celery stores nothing if a retry can never be sent. The bare error fails the task instead.
             end = ending.current()
             if name == "retry" and isinstance(reject.reason, Exception) and end and end.holds() and not versions.IS_5_7:
                 raise reject.reason from None
             raise
+        if (end := ending.current()) and end.commit and end.commit.rows and not end.is_writing:
+            end.commit.commit()  # with `throw=False`, the task goes on
+        return answer
 
     method.__name__ = name
     original = replace_once(Task, method)
@@ -86,6 +102,8 @@ def guard_links(cls: type) -> None:
 
     def apply_async(*args: Any, **options: Any) -> Any:
         end = ending.current()
+        if end and options.get("parent_id") is end.id:  # only the tracer has this object (`commits.py`)
+            return ending.concluding(original, *args, **options)
         if end and (end.is_writing or options.get("parent_id") == end.id or end.name == "celery.chord_unlock"):
             return ending.calling(original, *args, **options)
         return original(*args, **options)

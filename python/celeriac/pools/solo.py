@@ -64,7 +64,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, guards.trace_job(*job[1:])  # whether the tracer has returned, and its value
+                outcome = True, guards.trace_job(*job)  # whether the tracer has returned, and its value
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and stores the outcome

@@ -97,7 +97,7 @@ class Threads(InMainProcess):
         """Does nothing, because a thread cannot be stopped. Subclasses interrupt the jobs."""
 
     def call(self, job: Job) -> Any:
-        return guards.trace_job(*job[1:])
+        return guards.trace_job(*job)
 
     def trace(self, job: Job) -> list[bytes]:
         """Runs a job, and returns the packets of its answer."""

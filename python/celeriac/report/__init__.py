@@ -9,6 +9,7 @@ import billiard
 import celery
 import kombu
 
+from ..compat.brokers import shares_database
 from ..plain import plain
 from .connection import connection_facts
 from .controls import control_facts
@@ -36,6 +37,7 @@ def report(worker: Any, notes: Notes) -> Any:
             "read": connection_facts(app.connection_for_read, notes),
             "write": connection_facts(app.connection_for_write, notes),
         },
+        "shares_database": shares_database(app),
         "has_beat": bool(worker.options.get("beat")),
         "signals": listened(worker),  # the signals that have receivers, which the messenger must trigger
         "steps": step_features(worker),  # which blueprints have bootsteps

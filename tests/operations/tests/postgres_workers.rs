@@ -3,6 +3,8 @@
 
 mod connections;
 mod countdowns;
+mod ends;
+mod faults;
 mod revokes;
 
 use celeriac_testkit::{Process, eventually, postgres};

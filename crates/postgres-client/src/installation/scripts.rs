@@ -14,8 +14,9 @@ const PARTS: &[(&str, &str)] = parts! {
     "broker/topology.sql" "broker/transactions.sql" "broker/waking.sql"
     "limits/clients.sql" "limits/exchange.sql" "limits/floors.sql" "limits/lanes.sql" "limits/list.sql" "limits/offers.sql"
     "limits/passing.sql" "limits/permits.sql" "limits/rates.sql" "limits/repair.sql" "limits/rows.sql" "limits/sources.sql"
-    "limits/unique.sql"
+    "limits/messages.sql" "limits/unique.sql"
     "results/chords.sql" "results/expiry.sql" "results/reading.sql" "results/tasks.sql" "results/writes.sql"
+    "results/retrying.sql"
     "versions/1.sql" "versions/2.sql" "versions/3.sql"
 };
 

@@ -66,6 +66,15 @@ impl Marks {
         let (mark, timeline) = (column(&row, 0)?, column(&row, 1)?);
         Ok(Marks { mark, timeline, is_replicated: column(&row, 2)?, database: column(&row, 3)? })
     }
+
+    /// Whether the server of `now` may lack what this one has committed.
+    pub(super) fn may_lack_commits(&self, now: &Marks) -> bool {
+        !self.is_replicated && self.timeline != now.timeline
+    }
+
+    pub(super) fn is_same_start(&self, now: &Marks) -> bool {
+        self.mark == now.mark
+    }
 }
 
 impl LostOwners {
@@ -125,13 +134,13 @@ impl Carried {
         // These lists have the tags of deliveries. The tasks of `held` still run.
         let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
         // `provisional` tasks have ended, but must run again if a failover may have lost what they wrote.
-        if self.marks.is_replicated || self.marks.timeline == now.timeline {
+        if !self.marks.may_lack_commits(now) {
             acknowledged.extend(provisional);
         }
         // A `failed` task may have failed because the server was away, and then runs again. It is acknowledged only if
         // the server stayed up: the lease has lapsed, with no broken connection, and the mark is unchanged, since
         // behind a pooler a restart looks like a lapse too.
-        if self.has_lapsed && self.marks.mark == now.mark {
+        if self.has_lapsed && self.marks.is_same_start(now) {
             acknowledged.extend(failed);
         }
         acknowledged.sort_unstable();

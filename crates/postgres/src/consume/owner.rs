@@ -15,17 +15,19 @@ mod polling;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
+use celeriac_broker::commit::Batch;
 use celeriac_broker::lock::lock;
 use celeriac_broker::presence::{self, Presence};
 use celeriac_broker::{AskUnsettled, Claim, Error, HeldRow, LeaseTerms};
-use celeriac_postgres_client::Schema;
 use tokio::sync::{Notify, watch};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
+use super::ends::{Ends, Head, Reply};
 use super::lost::{Carried, Inheritance, LostOwners, Marks, release};
 use super::state::State;
 use super::wakeups::Wakeups;
+use super::worker::Worker;
 use crate::life::{self, Life};
 use crate::link::{Link, Parameter};
 use crate::server::Server;
@@ -48,6 +50,14 @@ static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
     (name, presence)
 });
 
+/// What the owners of one transport share.
+#[derive(Clone, Default)]
+pub(crate) struct Owners {
+    /// The consumers whose connections were lost. A later connection releases or takes over their messages.
+    pub lost: Arc<LostOwners>,
+    worker: Arc<Worker<Owner>>,
+}
+
 pub(crate) struct Owner {
     pub id: i64,
     /// Whether the connection is open. While it is, this gives the link for requests.
@@ -55,12 +65,14 @@ pub(crate) struct Owner {
     pub(super) claim: Arc<Claim>,
     /// Subscriptions change one at a time, so that the server and the state agree.
     pub(super) subscribing: tokio::sync::Mutex<()>,
-    schema: Schema,
+    pub(super) server: Arc<Server>,
+    pub(super) worker: Arc<Worker<Owner>>,
     /// When a worker counts as dead, and whether its messages then return early. `None` for any other consumer.
     terms: Option<LeaseTerms>,
     /// Values that change when the server restarts or fails over. Only a worker, an owner with `terms`, reads them.
     marks: Mutex<Marks>,
     state: Mutex<State>,
+    ends: Mutex<Ends>,
     /// The state has changed, so a poll may be due.
     changed: Notify,
     is_polling: watch::Sender<bool>,
@@ -73,8 +85,8 @@ pub(crate) struct Owner {
 impl Owner {
     /// Call it on the transport's runtime. A failure ends the connection.
     pub(crate) async fn register(
-        server: &Server,
-        lost: Arc<LostOwners>,
+        server: &Arc<Server>,
+        Owners { lost, worker }: Owners,
         life: Arc<Life>,
         terms: Option<LeaseTerms>,
     ) -> Result<Arc<Self>, Error> {
@@ -88,10 +100,12 @@ impl Owner {
             life,
             claim: Arc::default(),
             subscribing: tokio::sync::Mutex::default(),
-            schema: server.target.schema().clone(),
+            server: server.clone(),
+            worker,
             terms,
             marks: Mutex::new(marks),
             state: Mutex::new(State::new(terms.is_some(), listens, server.strategy, asked)),
+            ends: Mutex::default(),
             changed: Notify::new(),
             is_polling: watch::Sender::new(false),
             polls: Arc::downgrade(&link),
@@ -103,8 +117,31 @@ impl Owner {
         if terms.is_some() {
             // Takes over the carried rows of this worker's lost connections, and settles their other rows.
             owner.inherit().await.inspect_err(|error| owner.life.end(error.clone()))?;
+            *lock(&owner.worker.current) = Arc::downgrade(&owner);
+            owner.changed.notify_one();
         }
         Ok(owner)
+    }
+
+    /// This owner while it is open, and then its worker's newest one.
+    ///
+    /// # Errors
+    /// A recoverable one while the worker has no connection.
+    pub(super) fn current(self: &Arc<Self>) -> Result<Arc<Self>, Error> {
+        let Err(reason) = self.life.link() else { return Ok(self.clone()) };
+        let heir = lock(&self.worker.current).upgrade().filter(|heir| heir.life.link().is_ok());
+        heir.ok_or_else(|| unanswered(reason))
+    }
+
+    /// Has the next poll commit the end of a task.
+    pub(super) fn add_end(&self, head: &Head, batch: Batch) -> Result<Reply, Error> {
+        let reply = lock(&self.ends).add(head, batch);
+        self.changed.notify_one();
+        reply
+    }
+
+    pub(super) fn marks(&self) -> Marks {
+        lock(&self.marks).clone()
     }
 
     /// Changes the state of an open connection.
@@ -144,7 +181,8 @@ impl Owner {
 
     /// The full address of one of its rows, by which a limit store in the same database can delete that row.
     pub(super) fn held_row(&self, id: i64) -> Option<HeldRow> {
-        let (schema, database) = (self.schema.name().to_owned(), lock(&self.marks).database.clone()?);
+        let (schema, database) =
+            (self.server.target.schema().name().to_owned(), lock(&self.marks).database.clone()?);
         Some(HeldRow { database, schema, owner: self.id, id })
     }
 
@@ -171,6 +209,7 @@ impl Owner {
         let leaving = async {
             self.life.link()?;
             self.state().close_all();
+            self.flush_runs().await?;
             self.settle_carried().await?;
             self.drained().await?;
             let link = self.life.link()?;
@@ -203,6 +242,11 @@ impl Owner {
         self.life.end(reason.clone());
         self.state().lose(&reason);
     }
+}
+
+/// The error for the end of a task whose connection has ended. Whatever the reason was, the next one may take that end.
+pub(super) fn unanswered(reason: Error) -> Error {
+    if reason.is_recoverable() { reason } else { Error::Lost(reason.to_string()) }
 }
 
 /// The end of a connection whose owner has left in order.

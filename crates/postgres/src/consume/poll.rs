@@ -1,4 +1,4 @@
-//! One call of the procedure `poll`, which settles rows, claims messages and renews the lease (`sql/broker/polling.sql`).
+//! One call of the procedure `end_and_poll`, which commits ends, settles rows, claims messages and renews the lease (`sql/broker/polling.sql`).
 //! A row is a stored message. The owner is the consuming connection, and it claims a message by taking it for delivery.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use celeriac_broker::Error;
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
+use super::ends::Load;
 use crate::link::{Link, Parameter, column};
 use crate::topology::lapsed;
 
@@ -45,6 +46,8 @@ pub(super) struct Answer {
     pub suspects: Vec<(i64, String)>,
     /// After a renewal, whether commits wait for a standby.
     pub is_replicated: Option<bool>,
+    /// For each end, what has kept it from being committed.
+    pub obstacles: Vec<Option<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +61,7 @@ pub(super) struct Claimed {
 }
 
 impl Poll {
-    pub(super) async fn call(&self, link: &Link, owner: i64) -> Result<Answer, Error> {
+    pub(super) async fn call(&self, link: &Link, owner: i64, load: &Load) -> Result<Answer, Error> {
         let (mut acknowledged, mut returns) = (Vec::new(), Vec::new());
         for (id, end) in &self.ends {
             match end {
@@ -71,21 +74,25 @@ impl Poll {
         let number = |room| if let Room::Own(count) = room { i32::try_from(count).ok() } else { None };
         let (queues, rooms): (Vec<_>, Vec<_>) =
             self.queues.iter().map(|(queue, room)| (&**queue, number(*room))).unzip();
-        let parameters: [Parameter<'_>; 6] = [
+        let (ends, bytes) = load.encode().unzip();
+        let parameters: [Parameter<'_>; 8] = [
             (&owner, Type::INT8),
             (&acknowledged, Type::INT8_ARRAY),
             (&returned, Type::INT8_ARRAY),
             (&fresh, Type::TEXT_ARRAY),
             (&queues, Type::TEXT_ARRAY),
             (&rooms, Type::INT4_ARRAY),
+            (&ends, Type::TEXT),
+            (&bytes, Type::BYTEA),
         ];
-        read(&link.row("CALL @schema@.poll($1, $2, $3, $4, $5, $6)", &parameters).await?)
+        read(&link.row("CALL @schema@.end_and_poll($1, $2, $3, $4, $5, $6, $7, $8)", &parameters).await?)
     }
 }
 
 /// The answer has one array for each field of the messages, in the order of their queues, and the count for each queue.
 /// Its columns: 0 `is_alive`; by queue 1 `counts`, 2 `waits`; by message 3 `ids`, 4 `redelivered`, 5 `headers`,
-/// 6 `envelopes`, 7 `bodies`; after a renewal 8 `consumed`, 9 `suspects`, 10 `processes`, 11 `is_replicated`.
+/// 6 `envelopes`, 7 `bodies`; after a renewal 8 `consumed`, 9 `suspects`, 10 `processes`, 11 `is_replicated`;
+/// by end 12 `obstacles`.
 fn read(row: &Row) -> Result<Answer, Error> {
     fn list<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<impl Iterator<Item = T>, Error> {
         Ok(column::<Option<Vec<T>>>(row, index)?.into_iter().flatten())
@@ -112,6 +119,7 @@ fn read(row: &Row) -> Result<Answer, Error> {
         queues: queues.collect(),
         consumed: column(row, 8)?,
         is_replicated: column(row, 11)?,
+        obstacles: list(row, 12)?.collect(),
         suspects: list(row, 9)?.zip(list(row, 10)?).collect(),
     })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
+use celeriac_broker::commit::Commits;
 use celeriac_broker::parts::{Leases, Polling};
 use celeriac_broker::{
     AskUnsettled, Claim, Error, HeldRow, Inbox, Prefetch, Session, Settlement, Subscription,
@@ -16,6 +17,7 @@ use tokio_postgres::types::Type;
 
 use super::held::Place;
 use super::owner::Owner;
+use super::run::SessionRuns;
 use crate::link::Parameter;
 use crate::server::IO;
 use crate::{row, topology};
@@ -193,6 +195,10 @@ impl Leases for PostgresSession {
             return None;
         };
         owner.held_row(id)
+    }
+
+    fn commits(&self) -> Option<Arc<dyn Commits>> {
+        Some(Arc::new(SessionRuns { owner: self.0.owner.clone(), session: self.0.id }))
     }
 
     /// A standby may lack the last commits.

@@ -6,7 +6,7 @@
 //!
 //! | a poll is due | when |
 //! |---|---|
-//! | at once | a settlement waits for the server |
+//! | at once | a settlement or the end of a task waits for the server |
 //! | by the pace of a queue (`pace.rs`) | its session has room, and the owner does not rest after a [`SLOW`] poll |
 //! | after [`RENEWAL`] | nothing else has caused one, so that the lease is renewed |
 
@@ -47,6 +47,8 @@ pub(super) struct State {
     last_id: u64,
     polled_at: Instant,
     rests_until: Instant,
+    /// When a poll has to commit the ends or the runs of tasks.
+    writes_due: Option<Instant>,
 }
 
 pub(super) struct SessionState {
@@ -84,6 +86,7 @@ impl State {
             last_id: 0,
             polled_at: now,
             rests_until: now,
+            writes_due: None,
         }
     }
 
@@ -176,19 +179,25 @@ impl State {
         self.sessions.values_mut().for_each(|session| session.sources.wake(queue, now, quiet));
     }
 
+    pub(super) fn with_writes(&mut self, due: Option<Instant>) -> &mut Self {
+        self.writes_due = due;
+        self
+    }
+
     /// The poll that is due now, or else when one will be.
     pub(super) fn next(&mut self, now: Instant) -> Result<Round, Instant> {
         let earliest = |due, session: &SessionState| session.sources.due(&session.held, due);
         let due = self.sessions.values().fold(self.polled_at + RENEWAL, earliest).max(self.rests_until);
-        if self.unconfirmed.is_empty() && due > now {
-            return Err(due);
+        let has_writes = self.writes_due.is_some_and(|due| due <= now);
+        if self.unconfirmed.is_empty() && !has_writes && due > now {
+            return Err(self.writes_due.map_or(due, |writes| writes.min(due)));
         }
         let ends = self.unconfirmed.iter().take(MAX_SETTLED).map(|settled| (settled.id, settled.end.clone()));
         let poll = Poll { ends: ends.collect(), queues: Vec::new() };
         let mut round = Round { poll, takers: Vec::new(), asked: now, last_id: self.last_id };
         for (id, session) in &self.sessions {
-            let has_settled =
-                self.unconfirmed.iter().any(|settled| settled.delivery.is_some_and(|(of, _)| of == *id));
+            let has_settled = has_writes
+                || self.unconfirmed.iter().any(|settled| settled.delivery.is_some_and(|(of, _)| of == *id));
             for (source, room) in session.sources.wanted(&session.held, has_settled, now) {
                 round.poll.queues.push((source.queue.clone(), room));
                 round.takers.push((*id, source.id));
@@ -202,7 +211,9 @@ impl State {
         let Round { poll, takers, asked, last_id } = round;
         self.confirmed += self.unconfirmed.drain(..poll.ends.len()).count() as u64;
         let took = now.saturating_duration_since(asked);
-        let was_empty = poll.ends.is_empty() && answer.queues.iter().all(|(messages, _)| messages.is_empty());
+        let was_empty = poll.ends.is_empty()
+            && answer.obstacles.is_empty()
+            && answer.queues.iter().all(|(messages, _)| messages.is_empty());
         if was_empty && took >= SLOW {
             self.rests_until = asked + RENEWAL.min(4 * took);
         }

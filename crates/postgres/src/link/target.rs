@@ -1,5 +1,6 @@
 //! Finds the primary server of a URL, and installs or migrates the broker's schema there.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ const SCHEMA_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Target {
     pub address: Address,
     pub installation: Installation,
+    /// Equals that of a result store in the same schema.
+    pub database: Arc<str>,
     /// The option `priority_order`; empty if it is not set.
     pub order: &'static str,
     pub display_url: String,
@@ -25,8 +28,8 @@ pub(crate) struct Target {
 
 impl Target {
     pub(crate) fn new(address: Address, schema: Schema, order: &'static str, display_url: String) -> Self {
-        let installation = Installation::new(schema);
-        Target { address, installation, order, display_url, has_logged_in: AtomicBool::new(false) }
+        let (database, installation) = (address.database(&schema).into(), Installation::new(schema));
+        Target { address, installation, database, order, display_url, has_logged_in: AtomicBool::new(false) }
     }
 
     pub(crate) fn schema(&self) -> &Schema {

@@ -1,6 +1,7 @@
 //! Reads the messages of a child, a process that runs tasks. A *job* is a task as the child gets it, and a *token* is
 //! the job's number.
 
+use celeriac_broker::commit::Batch;
 use celeriac_protocol::{Value, time};
 use chrono::{DateTime, Utc};
 
@@ -31,6 +32,8 @@ pub struct Reply {
     pub(crate) sends: Sends,
     /// The encoded result, while that is on its way to the store. If the child dies, the messenger stores it again.
     pub(crate) value: Option<Vec<u8>>,
+    /// What the messenger has to commit before the success counts (`python/celeriac/guards/commits.py`).
+    pub(crate) end: Option<Batch>,
 }
 
 /// A child replies twice if it does not wait for the result store (`python/celeriac/fast/deferred.py`).
@@ -80,7 +83,7 @@ impl Received {
 
 impl Reply {
     /// Reads a tuple of `python/celeriac/answers.py`. Its detail is a traceback, the stage of a success, or `requeue`.
-    /// The encoded result may follow, and then whether a message of the job is unconfirmed.
+    /// The encoded result or the batch of its end may follow, and then whether a message of the job is unconfirmed.
     fn read(answer: &Value) -> Option<Self> {
         let [token, state, runtime, text, detail, _rss, rest @ ..] = answer.as_list()? else { return None };
         let detail = detail.as_str()?;
@@ -114,7 +117,11 @@ impl Reply {
             traceback: traceback.to_owned(),
         };
         let value = if let Some(Value::Bytes(value)) = rest.first() { Some(value.clone()) } else { None };
-        Some(Reply { answer, stage, sends, value })
+        let end = match rest {
+            [Value::String(facts), Value::Bytes(bytes), ..] => Some(Batch::from_list(facts, bytes.to_vec())?),
+            _ => None,
+        };
+        Some(Reply { answer, stage, sends, value, end })
     }
 }
 

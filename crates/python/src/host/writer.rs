@@ -17,6 +17,7 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use super::batch::{Batch, Kind, Write};
+use super::commits::{self, FindCommitter};
 use super::link::Link;
 use super::listener::Listener;
 use super::main_process::Subprocess;
@@ -42,6 +43,7 @@ pub(crate) struct Writer {
     link: OnceLock<Arc<Link>>,
     worker: OnceLock<(Arc<Outbox>, ShutdownHandle)>,
     listener: OnceLock<Listener>,
+    committers: OnceLock<FindCommitter>,
     state: Mutex<State>,
 }
 
@@ -79,6 +81,11 @@ impl Writer {
     /// The worker has started.
     pub(crate) fn bind(&self, outbox: &Arc<Outbox>, shutdown: &ShutdownHandle) {
         self.worker.get_or_init(|| (outbox.clone(), shutdown.clone()));
+    }
+
+    /// The pool has started, whose jobs may ask for the commits of their ends.
+    pub(crate) fn serve_commits(&self, find: FindCommitter) {
+        self.committers.get_or_init(|| find);
     }
 
     /// The writes of a task that has just ended, if it has left any.
@@ -231,9 +238,16 @@ impl fmt::Display for Error {
     }
 }
 
-/// Each batch has a connection of its own, so that any process, thread or greenlet can hand one over.
+/// Each batch has a connection of its own, so that any process, thread or greenlet can hand one over. A connection
+/// that asks for a commit instead stays open for further ones.
 async fn receive(socket: UnixStream, writer: Option<Arc<Writer>>) -> Option<()> {
-    let (sender, mut receiver) = split(socket);
-    writer?.add(Batch::read(&receiver.receive().await.ok()?)?)?;
-    sender.send(&dumps(&Value::Null).ok()?, &[]).await.ok()
+    let (writer, (sender, mut receiver)) = (writer?, split(socket));
+    loop {
+        let request = receiver.receive().await.ok()?;
+        let answer = match Batch::read(&request) {
+            Some(batch) => writer.clone().add(batch).map(|()| Value::Null)?,
+            None => commits::answer(&request, writer.committers.get()?, &writer.worker.get()?.0).await?,
+        };
+        sender.send(&dumps(&answer).ok()?, &[]).await.ok()?;
+    }
 }

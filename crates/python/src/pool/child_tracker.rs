@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use celeriac_broker::commit::End;
 use celeriac_worker::ExecutorContext;
 
 use super::interrupt::Interrupts;
@@ -133,7 +134,8 @@ impl ChildTracker {
                 info.label()
             );
             // Celery settles it as lost. An early task needs no settlement, so it keeps the outcome that it has stored.
-            if info.policy.acks_late {
+            // The end of one with a committer may have died with its answer.
+            if info.policy.acks_late || held.request.committer().is_some() {
                 lost.push(token);
             } else {
                 state.requests.remove(token);
@@ -150,7 +152,7 @@ impl ChildTracker {
     /// A child has answered a job. A success may get two answers: when its result is sent, and when the store has
     /// replied. In between, the request waits in `state.unconfirmed`.
     fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
-        let Reply { answer, stage, sends, value } = reply;
+        let Reply { answer, stage, sends, value, end } = reply;
         if stage != Stage::ResultSent && !state.unconfirmed.values.is_empty() {
             state.unconfirmed.values.remove(&answer.token);
         }
@@ -192,9 +194,18 @@ impl ChildTracker {
             Sends::Nothing => held.request.info.progress.sent_nothing(),
         }
         state.unconfirmed.values.extend(value.map(|value| (token, (id, held.request.info.clone(), value))));
-        match stage {
-            Stage::ResultSent => state.unconfirmed.insert(id, held, answer),
-            Stage::Final | Stage::ResultStored => self.settle(held, answer),
+        match (stage, end) {
+            (Stage::ResultSent, _) => state.unconfirmed.insert(id, held, answer),
+            (_, None) => self.settle(held, answer),
+            (_, Some(batch)) => {
+                let (tracker, may_have_sent) = (self.clone(), sends != Sends::Nothing);
+                tokio::spawn(async move {
+                    let end = End { batch, acknowledges: true, has_failed: false, may_have_sent };
+                    if let Some(held) = tracker.settler.after_commit(held, &end).await {
+                        tracker.settle(held, answer);
+                    }
+                });
+            }
         }
     }
 

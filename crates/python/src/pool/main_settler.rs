@@ -15,6 +15,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use celeriac_broker::commit::{End, Verdict};
 use celeriac_protocol::{Map, Value, repr};
 use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, Shutdown};
 
@@ -115,10 +116,31 @@ impl MainSettler {
         }
     }
 
+    /// Like [`after_writes`](Self::after_writes), for the end of a success that is one commit.
+    pub(crate) async fn after_commit(&self, held: HeldRequest, end: &End) -> Option<HeldRequest> {
+        let refusal = match held.request.committer() {
+            Some(committer) => match committer.commit_in_slot(&self.parts.outbox, end).await? {
+                Ok(_) => return Some(held),
+                Err(error) => error.to_string(),
+            },
+            None => "the broker's database does not have the results".to_owned(),
+        };
+        let exception = format!("OperationalError({})", repr::value(&refusal.into()));
+        self.settle(held, Unfinished::Internal(exception, String::new())).await;
+        None
+    }
+
+    /// Whether a late task is still this worker's to fail. One that was frozen meets its time limits when it wakes up.
+    async fn is_owned(&self, request: &Request) -> bool {
+        let Some(committer) = request.committer().filter(|_| !request.may_start()) else { return true };
+        let verdict = committer.commit_in_slot(&self.parts.outbox, &End::default()).await;
+        verdict.is_some_and(|verdict| verdict.is_err() || verdict == Ok(Verdict::Committed))
+    }
+
     pub(crate) async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
         let (parts, request) = (&self.parts, &mut held.request);
         // Its child may have died after it has handed its writes over.
-        if !self.finish_writes(request).await {
+        if !self.finish_writes(request).await || !self.is_owned(request).await {
             return;
         }
         if let Some(state) = why.counted_as() {

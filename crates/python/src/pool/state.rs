@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use celeriac_broker::lock::lock;
-use celeriac_worker::ExecutorContext;
+use celeriac_worker::{Committer, ExecutorContext};
 
 use super::announced::Announced;
 use super::backend::HoldsRequests;
@@ -86,6 +86,14 @@ impl State {
             }
             self.requests.started(token, pid, at_once);
         }
+    }
+
+    /// The committer of a job that has reached its end, whose start may still be unknown here.
+    pub(super) fn committer(&mut self, token: Token) -> Option<Arc<Committer>> {
+        if let Some(child) = self.scheduler.child_of(token) {
+            self.started(child, token, /* at_once */ true);
+        }
+        self.requests.get(token)?.request.committer().cloned()
     }
 
     /// Notes which jobs run now. A child sends no message when it starts one, and the scheduler's checks lag behind.

@@ -42,6 +42,8 @@ pub struct Report {
     pub read: Broker,
     /// The broker that everything is sent to.
     pub write: Broker,
+    /// Whether the results are in the broker's schema in PostgreSQL.
+    pub shares_database: bool,
     /// The signals that have receivers.
     pub signals: HashSet<String>,
     /// Contains `worker` and `consumer` if the app has such bootsteps, and `info` if Python adds to `inspect stats`
@@ -98,6 +100,7 @@ impl Report {
             aliases: queues.part("aliases").map(Fields::into_texts).unwrap_or_default(),
             read,
             write: Broker::read(&connection.part("write")?, &conf)?,
+            shares_database: report.value("shares_database").is_true(),
             signals: report.texts("signals").into_iter().collect(),
             steps: report.texts("steps").into_iter().collect(),
             main: MainOptions::read(report.value("main"))?,

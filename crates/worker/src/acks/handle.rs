@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use celeriac_broker::commit::{Commits, HeldEntry};
 use futures_util::FutureExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -48,6 +49,7 @@ pub(crate) trait Receipt: Send + Sync {
     fn probe(&self) -> AckProbe;
     /// Returns a guard that keeps the task's permit, even after this receipt is dropped.
     fn keep(&self) -> Arc<dyn Send + Sync>;
+    fn entry(&self) -> Option<Arc<HeldEntry>>;
 }
 
 /// Keeps an acknowledged task counted in the dispatch machine. Dropping this reports the task's end.
@@ -113,6 +115,14 @@ impl AckHandle {
 
     pub(crate) fn tag(&self) -> Option<u64> {
         if let Kind::Session(tagged) = &self.kind { Some(tagged.tag) } else { None }
+    }
+
+    pub(crate) fn commits(&self) -> Option<Arc<dyn Commits>> {
+        self.session()?.commits.clone()
+    }
+
+    pub(crate) fn entry(&self) -> Option<Arc<HeldEntry>> {
+        if let Kind::Store(receipt) = &self.kind { receipt.entry() } else { None }
     }
 
     /// See [`Receipt::keep`].

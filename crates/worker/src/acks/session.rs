@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use celeriac_broker::commit::Commits;
 use celeriac_broker::lock::lock;
 use celeriac_broker::{Claim, Error, Prefetch, Session};
 use futures_util::future::{maybe_done, poll_immediate};
@@ -60,6 +61,8 @@ pub(crate) struct SessionAcks {
     claim: Option<Arc<Claim>>,
     /// Whether a restart or a failover may undo what the broker has confirmed.
     pub(super) may_roll_back: bool,
+    /// Set if the broker's database can have the results too.
+    pub(crate) commits: Option<Arc<dyn Commits>>,
 }
 
 impl SessionAcks {
@@ -68,6 +71,7 @@ impl SessionAcks {
             limit: Mutex::new(Limit { wanted: Some(limit), is_new: false }),
             claim: session.claim(),
             may_roll_back: session.leases().is_some_and(|leases| leases.may_roll_back()),
+            commits: session.leases().and_then(|leases| leases.commits()),
             ..SessionAcks::default()
         })
     }

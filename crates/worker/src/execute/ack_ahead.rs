@@ -20,7 +20,7 @@ pub(super) async fn ack_batch(first: &mut Request, queue: &RunQueue<(Box<Request
     let now = wall::now();
     let ack = |request: &mut Request| {
         request.info.progress.start(now, pid);
-        request.ack();
+        request.ack_early(/* at_once */ false);
     };
     queue.with_waiting(|waiting| {
         let behind = waiting.iter_mut().map(|(request, _)| &mut **request).take(BATCH - 1);

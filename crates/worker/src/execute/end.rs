@@ -20,7 +20,7 @@ impl Request {
 
     /// Sends the event of this outcome, if it has one. `fill` adds the result or the exception.
     pub fn report(&self, outcome: Outcome, events: &Dispatcher, fill: impl FnOnce(&mut Map)) {
-        if let Some(kind) = self.ending(outcome).event {
+        if let Some(kind) = self.ending(outcome).event.filter(|_| !self.is_end_dropped()) {
             events.task(kind, &self.info, fill);
         }
     }

@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use celeriac_broker::commit::collecting;
 use celeriac_broker::lock::lock;
 use celeriac_protocol::Value;
 use futures_util::stream::poll_fn;
@@ -85,13 +86,19 @@ impl Finisher {
 
 fn may_leave_slot(tracer: &Tracer, running: &Running, success: &Success) -> bool {
     let policy = &running.info.policy;
-    let stores = !policy.ignore_result && tracer.store.name() != "disabled";
+    let is_one_commit = running.uncommitted.is_some();
+    let stores = is_one_commit || (!policy.ignore_result && tracer.store.name() != "disabled");
     let is_redelivered_after_kill = policy.acks_late && !running.info.is_settled();
     // A workflow's step keeps its slot: a second delivery looks for its result, so that the later steps run once.
+    // That cannot happen within one commit.
     let in_workflow =
         !running.embed.chain.is_empty() || running.embed.chord.is_some() || running.may_be_repeated();
     let is_small = || running.info.body.data.len() <= SMALL && room_after(&success.value, SMALL).is_some();
-    stores && is_redelivered_after_kill && !in_workflow && success.runtime < SHORT && is_small()
+    stores
+        && is_redelivered_after_kill
+        && (is_one_commit || !in_workflow)
+        && success.runtime < SHORT
+        && is_small()
 }
 
 /// Estimates the bytes of a value.
@@ -116,7 +123,9 @@ fn room_after(value: &Value, room: usize) -> Option<usize> {
 async fn finish(tracer: &Tracer, progress: &Mutex<Progress>, finishing: Finishing) {
     let (mut running, success, _counted) = *finishing;
     let span = running.span.clone();
-    let finished = async move { span.around(pin!(running.finish(tracer, success))).await };
+    let finished = async move {
+        span.around(pin!(collecting(running.collector(), running.finish(tracer, success)))).await
+    };
     // The task has left its slot, but is still in the executor's load. So the outbox counts it as `in_slot`, and a
     // shutdown does not mistake it for a task whose code still runs.
     if AssertUnwindSafe(tracer.outbox.in_slot(finished)).catch_unwind().await.is_err() {

@@ -133,7 +133,9 @@ impl Backend for Arc<Tracer> {
         let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
         let stored = TaskMeta { extended, ..meta.clone() };
         let reply_to = reply_to(headers, properties);
-        let report = Report::new(headers, &reply_to);
+        let mut report = Report::new(headers, &reply_to);
+        (report.worker, report.queue) = (Some(worker), Some(&*origin.queue));
+        report.body = Some(body).filter(|body| self.accept.allows(&body.content_type));
         // The wait has a limit, because other verdicts must go on. After an error, the judge tries this one again.
         let is_stored =
             async { !self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) };
@@ -145,7 +147,8 @@ impl Backend for Arc<Tracer> {
             let TaskMessage { headers, properties, body } = &message;
             let reply_to = properties.reply_to.as_deref();
             // `again`: the dead worker or another judge may have counted the task in its chord already.
-            let ended = Ended { headers, reply_to, again: true, settled: false, stores_errors };
+            let ended =
+                Ended { headers, reply_to, again: true, settled: false, stores_errors, uncommitted: None };
             tracer.end_workflow(ended, body, &meta).await;
             tracer.call_errbacks_in(headers, &origin, body, &meta).await;
         };

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_broker::commit::Collector;
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{Embed, Signature, State, TaskHeaders, TaskMeta, Value, repr};
 use celeriac_results::{Error, Report};
 use tokio::time::Instant;
 
+use super::commit::Uncommitted;
 use super::repeats;
 use super::time_limits::seconds;
-use super::tracer::{Tracer, ended};
+use super::tracer::Tracer;
 use crate::base::arguments::without_values;
 use crate::error::SendError;
 use crate::metrics::counters::TaskState;
@@ -33,6 +35,8 @@ pub(super) struct Running {
     pub(super) sends: u32,
     /// Whether its result could not be stored or counted in its chord. Its message then goes back to the queue.
     pub(super) is_unstored: bool,
+    /// Set once its code has ended, if its end is one commit.
+    pub(super) uncommitted: Option<Box<Uncommitted>>,
 }
 
 /// The result of a task whose callbacks and next step are sent, and which is not stored yet.
@@ -67,6 +71,25 @@ impl Running {
     pub(super) async fn remove_checkpoints(&mut self) {
         if let Some(checkpoints) = self.checkpoints() {
             Box::pin(checkpoints.remove()).await;
+        }
+    }
+
+    pub(super) fn collector(&self) -> Option<Arc<Collector>> {
+        self.uncommitted.as_ref().map(|uncommitted| uncommitted.collector.clone())
+    }
+
+    /// Commits what its end has collected, if anything. Returns false if this outcome does not count: the message runs
+    /// again, or the task has failed instead.
+    pub(super) async fn commit(&mut self, tracer: &Tracer, outcome: Outcome) -> bool {
+        let Some(uncommitted) = &self.uncommitted else { return true };
+        // Boxed, so that the futures of all other tasks stay small.
+        match Box::pin(uncommitted.commit(tracer, &self.request, outcome)).await {
+            Ok(()) => !self.request.is_end_dropped(),
+            Err(_) if self.info.progress.has_failed() => true,
+            Err(error) => {
+                Box::pin(self.fail(tracer, Failure::from_error(&error), Outcome::Failed)).await;
+                false
+            }
         }
     }
 
@@ -121,10 +144,14 @@ impl Running {
             }
         }
         // `end_part` counts it in its chord, and is false if the store fails. The box keeps other tasks' futures small.
+        let ended = Uncommitted::ended(&self.uncommitted, &self.info);
         if let Some(meta) = part
-            && !Box::pin(tracer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
+            && !Box::pin(tracer.end_part(ended, self.embed.chord.as_ref(), &meta)).await
         {
             return self.request.end(Outcome::Unstored, &tracer.events);
+        }
+        if !self.commit(tracer, Outcome::Succeeded).await {
+            return;
         }
         if let Some(shown) = shown {
             let runtime = runtime.as_secs_f64();
@@ -174,9 +201,9 @@ impl Running {
             return self.request.end(Outcome::Unstored, &tracer.events);
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
-        let ended = ended(&self.info);
+        let ended = Uncommitted::ended(&self.uncommitted, &self.info);
         // The failure counts in the task's chord, and the later steps of its chain are stored as failed.
-        self.is_unstored = !(tracer.end_part(ended, chord, &meta).await
+        self.is_unstored = !(tracer.end_part(ended, chord.as_ref(), &meta).await
             && (chain.is_empty() || tracer.chords.abandon(ended, chain, &meta).await));
         if self.is_unstored {
             return self.request.end(Outcome::Unstored, &tracer.events);
@@ -186,6 +213,7 @@ impl Running {
         if !runs_again {
             tracer.keep(&self.info, &shown, &traceback).await; // for `celeriac_keep_failed`
         }
+        self.commit(tracer, outcome).await;
         self.request.end(outcome, &tracer.events);
         self.request.report(outcome, &tracer.events, |fields| {
             fields.insert("exception", shown);
@@ -195,6 +223,9 @@ impl Running {
 
     /// Handles `Ignore`: no state is stored.
     pub(super) async fn ignore(&mut self, tracer: &Tracer) {
+        if !self.commit(tracer, Outcome::Ignored).await {
+            return;
+        }
         self.info.count(TaskState::Rejected, &tracer.counters);
         self.span.record(|span| span.set_state(&State::from_name("IGNORED")));
         tracing::info!("Task {} ignored", self.label());
@@ -222,6 +253,7 @@ impl Running {
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
         let mut report = Report::new(self.headers(), &reply_to);
+        (report.queue, report.body) = (Some(&*self.info.origin.queue), Some(&self.info.body));
         report.first_run = status.first_run; // lets the store replace a success from before this run
         let error = tracer.store(meta, report).await;
         self.is_unstored = !settled && error.as_ref().is_some_and(Error::is_recoverable);

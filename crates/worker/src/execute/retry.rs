@@ -82,6 +82,9 @@ impl Running {
             let exception = Exception::new("Retry", "celery.exceptions", &reason);
             self.store(tracer, TaskMeta::retry(self.task.id(), exception, traceback.clone())).await;
         }
+        if !self.commit(tracer, Outcome::Retried).await {
+            return;
+        }
         match traceback.as_ref().filter(|_| has_causes) {
             Some(traceback) => tracing::info!("Task {} retry: {reason}\n{traceback}", self.label()),
             None => tracing::info!("Task {} retry: {reason}", self.label()),

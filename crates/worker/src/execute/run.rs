@@ -6,12 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::StandardFeature;
+use celeriac_broker::commit::collecting;
 use celeriac_protocol::{Body, EncodedBody, State, TaskMeta};
 use futures_util::future::OptionFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::backend::Backend;
+use super::commit::Uncommitted;
 use super::finisher::{self, Finisher};
 use super::outcome::Running;
 use super::overruns::ThreadEnd;
@@ -75,7 +77,7 @@ async fn run_steps(
     span: OptionalSpan,
     tracer: &Arc<Tracer>,
     finisher: &Arc<Finisher>,
-    request: Box<Request>,
+    mut request: Box<Request>,
     aftermath: &mut Aftermath,
 ) {
     // A large body is decoded on another thread, unless this thread only runs tasks and may be busy.
@@ -83,6 +85,7 @@ async fn run_steps(
         true => Box::pin(decode(&request.info.body, &tracer.accept, EncodedBody::decode_lazily)).await,
         false => request.info.body.decode_lazily(&tracer.accept),
     };
+    request.begin_run();
     let (mut running, code, soft_limit) = match body {
         Ok(body) => match_arguments(span, tracer, request, body),
         Err(error) => return unreadable::settle(tracer, request, error.to_string()).await,
@@ -197,6 +200,7 @@ fn match_arguments(
         started: Instant::now(),
         sends: sends::count(),
         is_unstored: false,
+        uncommitted: None,
     };
     (running, code, notify)
 }
@@ -232,10 +236,14 @@ impl Running {
         let size = (self.info.body.data.len() + result).saturating_mul(3);
         // For a settled message, the state machine learns of the task's end when this returns, even if writes go on.
         let _place = self.request.ack.take_place();
+        // These ends write nothing but what a worker also writes for a task that has never started.
+        if !matches!(exit, Exit::Terminated(_) | Exit::Returned(Err(TaskError::Reject { .. }))) {
+            self.uncommitted = Uncommitted::of(&self.request, sends::count() != self.sends);
+        }
         let (ending, finisher) = (tracer.clone(), finisher.clone());
         let end = async move {
             let (span, task) = (self.span.clone(), self.task.clone());
-            span.around(pin!(self.conclude(&ending, &finisher, exit))).await;
+            span.around(pin!(collecting(self.collector(), self.conclude(&ending, &finisher, exit)))).await;
             // Stores a progress state that still waits, if no outcome has replaced it.
             task.request().status.catch_up(&task.request().headers).await;
         };

@@ -74,7 +74,7 @@ impl Tracer {
     /// its state.
     pub(super) async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = self.decode(body).await {
-            self.end_part(ended, body.embed.chord, meta).await;
+            self.end_part(ended, body.embed.chord.as_ref(), meta).await;
             // If an earlier delivery (`again`) has succeeded, that run has sent the next step, so the chain goes on.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
@@ -102,8 +102,12 @@ impl Tracer {
         }
         let Some(body) = offload::decode(body, &self.accept, readable_part).await else { return };
         let (reply_to, again) = (properties.reply_to.as_deref(), origin.redelivered);
-        self.end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, &body, &meta)
-            .await;
+        self.end_workflow(
+            Ended { headers, reply_to, again, settled: true, stores_errors, uncommitted: None },
+            &body,
+            &meta,
+        )
+        .await;
         // Errbacks are left out in Celery's mode of delivery, and where the broker delivers a rejected message again.
         if self.unrun.is_final {
             self.call_errbacks_in(headers, origin, &body, &meta).await;
@@ -114,11 +118,11 @@ impl Tracer {
     pub(super) async fn end_part(
         &self,
         ended: Ended<'_>,
-        body: Option<Signature>,
+        body: Option<&Signature>,
         outcome: &TaskMeta,
     ) -> bool {
         let Some(body) = body else { return true };
-        self.chords.end_task(ended, &body, outcome).await
+        self.chords.end_task(ended, body, outcome).await
     }
 
     pub(super) async fn call_errbacks(
@@ -172,6 +176,7 @@ impl Tracer {
         let attempt = |is_delayed| {
             let mut report = report;
             report.is_delayed = is_delayed;
+            report.worker.get_or_insert(&self.hostname);
             self.store.report(&meta, report)
         };
         let error = self.outbox.writes.insist(Write::to_store("result", headers), attempt).await.err()?;
@@ -193,7 +198,11 @@ impl Tracer {
     /// Stores a state that a request has not reached by its own code.
     pub(super) async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
         let extended = self.extended_by_body(&info.headers, &info.origin, &info.body).await;
-        self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to())).await;
+        let reply_to = info.reply_to();
+        let mut report = Report::new(&info.headers, &reply_to);
+        report.queue = Some(&info.origin.queue);
+        report.body = Some(&info.body).filter(|body| self.accept.allows(&body.content_type));
+        self.store(TaskMeta { extended, ..meta }, report).await;
     }
 
     /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
@@ -265,5 +274,6 @@ pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
         again: info.origin.redelivered,
         settled: info.is_settled(),
         stores_errors: info.policy.store_errors,
+        uncommitted: None,
     }
 }

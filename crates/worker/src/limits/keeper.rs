@@ -295,12 +295,13 @@ impl Keeper<'_> {
                 }
                 let redelivered = redelivered || taken.is_redelivered;
                 let delivery = Delivery { tag: 0, redelivered, exchange, routing_key, queue, message };
-                Some((delivery, permits.add(taken.hold, kept), taken.waited, taken.source.task))
+                let permit = permits.add(taken.hold, taken.origin, kept);
+                Some((delivery, permit, taken.waited, taken.source.task))
             }
             Err(error) => {
                 let task = taken.source.task;
                 tracing::error!("Deleted an invalid message of {task} from the limit store: {error}");
-                permits.add(taken.hold, None).ack();
+                permits.add(taken.hold, None, None).ack();
                 None
             }
         }

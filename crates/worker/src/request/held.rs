@@ -14,6 +14,7 @@ use celeriac_broker::Error;
 use celeriac_broker::lock::lock;
 use tokio::sync::mpsc;
 
+use super::committer::Committers;
 use super::ending::{ConnectionState, FirstRun, Redelivery, redelivery};
 use super::ends::Ends;
 use super::info::RequestInfo;
@@ -53,6 +54,8 @@ pub(crate) struct HeldRequests {
     pub(crate) ended: Ends,
     /// By queue, the tasks that wait here for a worker that knows them. They are no requests.
     pub(crate) unregistered: Mutex<HashMap<Arc<str>, u64>>,
+    /// Set if the results may be in the broker's database.
+    pub(super) committers: Option<Committers>,
     /// Takes the requests whose end must go into the recovery log.
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
@@ -70,11 +73,12 @@ impl Drop for Unregistered {
 }
 
 impl HeldRequests {
-    pub(crate) fn new(acknowledged: AckHistory) -> Arc<Self> {
-        Arc::new(HeldRequests { acknowledged, ..HeldRequests::default() })
+    pub(crate) fn new(acknowledged: AckHistory, committers: Option<Committers>) -> Arc<Self> {
+        Arc::new(HeldRequests { acknowledged, committers, ..HeldRequests::default() })
     }
 
     pub(crate) fn note_session(&self, acks: &Arc<SessionAcks>) {
+        self.committers.iter().for_each(|committers| committers.note_session(acks.commits.clone()));
         let mut sessions = lock(&self.sessions);
         sessions.retain(|session| session.strong_count() > 0);
         sessions.push(Arc::downgrade(acks));

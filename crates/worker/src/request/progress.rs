@@ -45,6 +45,7 @@ pub struct Progress {
     has_lost_ack: AtomicBool,
     // The methods that set the following flags explain them.
     is_doubted: AtomicBool,
+    is_vouched: AtomicBool,
     has_sent_nothing: AtomicBool,
     is_dropped: AtomicBool,
     is_recorded: AtomicBool,
@@ -198,9 +199,14 @@ impl Progress {
         self.is_doubted.load(Ordering::Relaxed)
     }
 
+    /// Says that its end is committed, which has taken any fault of the broker into account.
+    pub(super) fn vouch(&self) {
+        self.is_vouched.store(true, Ordering::Relaxed);
+    }
+
     /// Whether it is doubted or has failed, because a fault of the broker may also be the cause of a failure.
     pub(crate) fn may_be_spoiled(&self) -> bool {
-        self.is_doubted() || self.has_failed()
+        (self.is_doubted() || self.has_failed()) && !self.is_vouched.load(Ordering::Relaxed)
     }
 
     /// Whether it has started and has no outcome.

@@ -54,6 +54,7 @@ impl Request {
 
     /// Returns false if it was settled before.
     pub(crate) fn settle(&mut self, settlement: Settlement) -> bool {
+        let settlement = if self.is_end_dropped() { Settlement::PutBack } else { settlement };
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
         match settlement {
             Settlement::Ack | Settlement::AckNow => {

@@ -32,8 +32,16 @@ impl Request {
         self.info.is_settled() || self.ack.is_claimed()
     }
 
+    /// Gives it its committer, where there are such. That needs its delivery unsettled, so each way to start calls it.
+    pub(crate) fn begin_run(&mut self) {
+        if let (Some(committers), None) = (&self.listing.requests.committers, &self.committer) {
+            self.committer = committers.begin(&self.info, &self.ack);
+        }
+    }
+
     /// Acknowledges an early task. Without `at_once`, that may wait for a batch.
     pub fn ack_early(&mut self, at_once: bool) {
+        self.begin_run();
         if !self.info.policy.acks_late {
             if at_once { self.ack_now() } else { self.ack() }
         }
@@ -42,6 +50,7 @@ impl Request {
     /// Acknowledges an early task, but only after the record of its start has been sent to the recovery log. So if the
     /// worker is killed, either the broker still has the message, or other workers know of the task.
     pub fn record_and_ack(&mut self) {
+        self.begin_run();
         if self.info.policy.acks_late || self.info.is_settled() {
             return;
         }

@@ -23,7 +23,7 @@ use crate::metrics::traffic::ClusterTraffic;
 use crate::observe::events::{Dispatcher, EventFormat, Observer};
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
 use crate::request::revokes::{RevokedResults, Revokes, Rows};
-use crate::request::{Handovers, HeldRequests, TaskEntries};
+use crate::request::{Committers, Handovers, HeldRequests, IsShared, TaskEntries};
 use crate::settings::recovery::RecoverySettings;
 use crate::settings::{GossipMode, Settings};
 use crate::shared::limiter::Limiter;
@@ -66,7 +66,7 @@ impl Assembly {
         // PostgreSQL has a row for each revoked id, which the worker must delete if the app takes a revoke back.
         let rows = (parts.transport.quirks().flags_revoked)
             .then(|| Rows::start(parts.producer.publisher().clone(), settings.revoke_expires));
-        let requests = HeldRequests::new(acknowledged);
+        let requests = HeldRequests::new(acknowledged, Self::committers(&parts));
         // `lasting`: a revoke does not expire while its task is held, nor at all for a random id if revokes are kept.
         let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64())
             .lasting(requests.clone(), app.policy.keeps_revokes);
@@ -167,6 +167,15 @@ impl Assembly {
             codec: self.codec,
             settings,
         }
+    }
+
+    fn committers(parts: &Parts) -> Option<Committers> {
+        let is_shared: IsShared = match parts.store.database().map(str::to_owned) {
+            _ if parts.host.shares_database => Box::new(|_| true),
+            Some(database) => Box::new(move |of_broker| of_broker == database),
+            None => return None,
+        };
+        Some(Committers::new(is_shared, &parts.settings.hostname, &parts.settings.queues))
     }
 
     fn log_missing_features(parts: &Parts) {

@@ -40,4 +40,6 @@ pub struct Host {
     pub ends_without_broker: bool,
     /// Whether rejected messages stay with SQS and Pub/Sub, as the app's kombu leaves them.
     pub keeps_rejected: bool,
+    /// Whether the app's results are in the database of its broker, so that the end of a task is one commit.
+    pub shares_database: bool,
 }

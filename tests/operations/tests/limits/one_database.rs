@@ -29,6 +29,27 @@ for id in 'by-id', 'by-stamp', 'wanted': sync.s(id).stamp(batch=id).apply_async(
     stop(&new);
 }
 
+#[test]
+fn a_worker_that_has_lost_its_permit_sends_no_next_step() {
+    let mut project = on_postgres();
+    project.backend = project.broker.clone();
+    let frozen = project.limited_worker("frozen", "1");
+    project.send("(late.s('first', waits=True) | plain.si('next')).apply_async(task_id='last')");
+    project.started(1);
+    frozen.signal_group(Signal::STOP);
+    let other = project.limited_worker("other", "1");
+    project.started(2);
+    project.release("first");
+    assert_eq!(project.in_app("print(outcome(app.AsyncResult('last')))"), "'next'");
+
+    frozen.signal_group(Signal::CONT);
+    project.wait_for_notes("ended", 3);
+    stop(&frozen);
+    assert_eq!(project.in_app("print(outcome(plain.delay('after')))"), "'after'");
+    assert_eq!(project.started(4), "first first next after");
+    stop(&other);
+}
+
 mod ci {
     use super::*;
 

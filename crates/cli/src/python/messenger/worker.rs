@@ -64,6 +64,7 @@ pub async fn run(
     let host = Host {
         installed: report.installed(),
         ends_without_broker: report.flag("broker_connection_retry") == Some(false),
+        shares_database: report.shares_database,
         keeps_rejected: report.keeps_rejected(&*transport),
     };
     let worker = Worker::new(Parts {

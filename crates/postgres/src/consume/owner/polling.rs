@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use celeriac_broker::commit::Batch;
 use celeriac_broker::lock::lock;
 use celeriac_broker::presence::Presence;
 use celeriac_broker::{ABANDONED_AT, Error};
@@ -12,11 +13,12 @@ use tokio::time::{sleep, sleep_until};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use super::{CLAIM, Owner, SLOW_POLL};
+use super::{CLAIM, Owner, PROCESS, SLOW_POLL};
+use crate::consume::ends::Load;
 use crate::consume::lost::{Inheritance, release};
 use crate::consume::poll::{Answer, Poll};
 use crate::consume::wakeups::Wakeups;
-use crate::link::Link;
+use crate::link::{Link, Parameter};
 use crate::topology::lapsed;
 
 /// The pause after a poll that found the server out of disk space or memory, and the pause between two such warnings.
@@ -24,6 +26,15 @@ const FULL_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The most dead owners that one poll releases.
 const MAX_RELEASED: usize = 8;
+
+/// What a poll commits. Without an answer, the starts and stops in it wait for the worker's next connection.
+struct Unanswered<'a>(&'a Owner, Load);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.0.worker.change_runs(|runs| runs.restore(std::mem::take(&mut self.1.runs)));
+    }
+}
 
 impl Owner {
     /// Runs each poll that is due, and otherwise waits for a change or for a wakeup. A wakeup names a queue with new
@@ -35,11 +46,15 @@ impl Owner {
                 self.state().wake(&queue, Instant::now(), quiet);
             }
             let asked = Instant::now();
-            let next = self.state().next(asked);
+            let writes_due = self.writes_due(asked);
+            let next = self.state().with_writes(writes_due).next(asked);
             match next {
                 Ok(mut round) => {
                     self.is_polling.send_replace(true);
-                    let mut answer = self.poll(link, &mut round.poll, &mut warned_at).await?;
+                    let mut load = Unanswered(self, lock(&self.ends).take(|| self.take_runs(asked)));
+                    let mut answer = self.poll(link, &mut round.poll, &mut load.1, &mut warned_at).await?;
+                    // The ends come first, because the worker counts the new deliveries against their places.
+                    std::mem::take(&mut load.1).conclude(std::mem::take(&mut answer.obstacles));
                     self.claim.extend((asked + CLAIM).into());
                     // A renewal also tells whether commits wait for a standby. `lost.rs` needs that after a failover.
                     if let Some(is_replicated) = answer.is_replicated {
@@ -53,11 +68,39 @@ impl Owner {
                 // No poll is due before this time.
                 Err(due) => tokio::select! {
                     () = self.changed.notified() => {}
+                    () = self.worker.has_runs.notified(), if self.terms.is_some() => {}
                     () = sleep_until(due.into()) => {}
                     (queue, quiet) = wakeups.next() => self.state().wake(&queue, Instant::now(), quiet),
                 },
             }
         }
+    }
+
+    /// When the ends or the runs of tasks need a poll.
+    fn writes_due(&self, now: Instant) -> Option<Instant> {
+        if lock(&self.ends).is_empty() {
+            self.terms.and_then(|_| lock(&self.worker.runs).due())
+        } else {
+            Some(now)
+        }
+    }
+
+    fn take_runs(&self, now: Instant) -> Batch {
+        self.terms.map(|_| lock(&self.worker.runs).take(&PROCESS.0, now)).unwrap_or_default()
+    }
+
+    /// Writes the last stops of a worker that leaves. Its early tasks would look lost otherwise.
+    pub(super) async fn flush_runs(&self) -> Result<(), Error> {
+        if self.terms.is_some() {
+            self.drained().await?;
+        }
+        let runs = self.take_runs(Instant::now());
+        if !runs.is_empty() {
+            let (facts, bytes) = (runs.facts(), runs.bytes());
+            let parameters: [Parameter<'_>; 2] = [(&facts, Type::TEXT), (&bytes, Type::BYTEA)];
+            self.life.link()?.rows("CALL @schema@.store_all($1, $2)", &parameters).await?;
+        }
+        Ok(())
     }
 
     /// Renews the lease on the link for requests after each pause, until it has lapsed.
@@ -93,15 +136,23 @@ impl Owner {
         &self,
         link: &Link,
         poll: &mut Poll,
+        load: &mut Load,
         warned_at: &mut Option<Instant>,
     ) -> Result<Answer, Error> {
         loop {
             let answer = tokio::select! {
                 biased;
-                answer = poll.call(link, self.id) => answer,
+                answer = poll.call(link, self.id, load) => answer,
                 reason = self.keep_renewing(SLOW_POLL) => Err(reason),
             };
-            let Err(Error::Storage(reason)) = answer else { return answer };
+            let reason = match answer {
+                Err(Error::Storage(reason)) => reason,
+                Err(error @ Error::NotAccepted(_)) if !load.is_empty() => {
+                    lock(&self.ends).isolate(std::mem::take(load), error);
+                    continue;
+                }
+                answer => return answer,
+            };
             if warned_at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
                 tracing::error!(
                     "PostgreSQL has no room, so the tasks stay in their queues for now: {reason}"

@@ -6,6 +6,7 @@
 //! methods return false when the store has failed, and the task should run again for that.
 
 mod join;
+mod uncommitted;
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -17,7 +18,9 @@ use celeriac_protocol::{Embed, Signature, TaskHeaders, TaskMeta, Value, time};
 use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore};
 use tokio::time::{sleep, timeout};
 
-use self::join::{Reason, join};
+use self::join::{Reason, is_of_revoked_workflow, join};
+use self::uncommitted::Part;
+pub(crate) use self::uncommitted::UncommittedParts;
 use super::callbacks;
 use super::failure::describe;
 use super::open::Unreached;
@@ -55,6 +58,8 @@ pub(crate) struct Ended<'a> {
     pub(crate) settled: bool,
     /// Whether its failure is stored. If so, the failures of the steps after it are stored too.
     pub(crate) stores_errors: bool,
+    /// Set while its writes are only collected for one commit.
+    pub(crate) uncommitted: Option<&'a UncommittedParts>,
 }
 
 /// A chord that the end of a task may complete.
@@ -103,6 +108,22 @@ impl Chords {
             Err(_) => return false,
         }
         let next = self.call_with_claim(chord, header, claimant).await;
+        self.follow(ended, next).await
+    }
+
+    /// Calls or fails the body of a chord that the task's uncommitted parts complete.
+    pub(crate) async fn complete(&self, ended: Ended<'_>, group: &str) -> bool {
+        let parts = ended.uncommitted.map(|parts| parts.take(group)).unwrap_or_default();
+        let Some(Part { body, .. }) = parts.first() else { return false };
+        let uncounted = Vec::from_iter(parts.iter().map(Part::for_store));
+        let write = Write { retries_forever: true, ..Write::to_store("workflow", ended.headers) };
+        let next = match self.outbox.insist(write, |_| self.store.chord_header(group, &uncounted)).await {
+            Ok(header) => self.call_with_claim(Chord { ended, group, body }, &header, &new_id()).await,
+            Err(error) => {
+                let abandoned = self.fail(group, body, format!("Join error: {error}").into()).await;
+                Next::Abandon(Box::new(Abandoned { chord: Some(group.to_owned()), ..abandoned }))
+            }
+        };
         self.follow(ended, next).await
     }
 
@@ -165,6 +186,9 @@ impl Chords {
     async fn end_part(&self, chord: Chord<'_>, index: Option<i64>, outcome: &TaskMeta) -> Next {
         let Chord { ended, group, body } = chord;
         let TaskMeta { id, state, result, .. } = outcome;
+        if let Some(parts) = ended.uncommitted {
+            parts.add(Part { group: group.to_owned(), index, outcome: outcome.clone(), body: body.clone() });
+        }
         let claimant = &new_id();
         // Each attempt after the first is flagged `again`: the store may have counted the part without answering.
         let mut again = ended.again;
@@ -246,6 +270,10 @@ impl Chords {
     /// Sends the errbacks of a body that is never called, and returns its tasks (`celery/backends/base.py`,
     /// `chord_error_from_stack`; the members of a group fail with the part's own error).
     async fn fail(&self, group: &str, body: &Signature, reason: Reason) -> Abandoned {
+        if reason.cause.as_ref().is_some_and(is_of_revoked_workflow) {
+            let (tasks, failure) = (Unreached::new(vec![body.clone()]), TaskMeta::revoked("", reason.text));
+            return Abandoned { tasks, failure, stores_errors: true, chord: None };
+        }
         // The exception of a part may quote its arguments. So the error stops at the parenthesis, and only DEBUG has
         // all.
         let summary = reason.text.split('(').next().unwrap_or_default();

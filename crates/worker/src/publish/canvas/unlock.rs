@@ -51,7 +51,14 @@ impl NativeTask for Unlock {
         Ok(Run::Async(Box::pin(async move {
             let headers = &*task.request().headers;
             // This task may run twice (`again`), and it can still retry if the store fails (not `settled`).
-            let ended = Ended { headers, reply_to: None, again: true, settled: false, stores_errors: true };
+            let ended = Ended {
+                headers,
+                reply_to: None,
+                again: true,
+                settled: false,
+                stores_errors: true,
+                uncommitted: None,
+            };
             let is_done = match header(&chords, &group, members).await {
                 Ok(Some(header)) => {
                     let unlocked = chords.unlock(Chord { ended, group: &group, body: &body }, &header);

@@ -10,8 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use celeriac_broker::commit::HeldEntry;
 use celeriac_broker::lock::lock;
-use celeriac_limits::{Hold, HoldState, LEASE, RETRY_GAP};
+use celeriac_limits::{Hold, HoldState, LEASE, Origin, RETRY_GAP};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -75,12 +76,20 @@ pub(crate) struct Rejected {
 
 impl Permits {
     /// Adds a permit. `message` is the task's queue and bytes, which a rejection needs if the broker has dead letters.
-    pub(crate) fn add(self: &Arc<Self>, hold: Hold, message: Option<(Arc<str>, Bytes)>) -> Permit {
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        hold: Hold,
+        origin: Option<Origin>,
+        message: Option<(Arc<str>, Bytes)>,
+    ) -> Permit {
+        let entry = origin.map(|Origin { database, schema, row }| {
+            Arc::new(HeldEntry { database, schema, row, id: hold.entry.clone(), permit: hold.permit.clone() })
+        });
         let (id, mut table) = (hold.permit.clone(), lock(&self.table));
         table.by_id.insert(id.clone(), Held { hold, is_lost: false, request: None });
         table.in_use += 1;
         let state = Mutex::new(LeaseState { settled: None, message });
-        Permit(Arc::new(Lease { permits: self.clone(), id, since: Instant::now(), state }))
+        Permit(Arc::new(Lease { permits: self.clone(), id, entry, since: Instant::now(), state }))
     }
 
     /// Lets the end of a permit follow from the outcome of this request.
@@ -197,6 +206,7 @@ pub(crate) struct Permit(Arc<Lease>);
 struct Lease {
     permits: Arc<Permits>,
     id: String,
+    entry: Option<Arc<HeldEntry>>,
     since: Instant,
     state: Mutex<LeaseState>,
 }
@@ -264,6 +274,10 @@ impl Receipt for Permit {
 
     fn keep(&self) -> Arc<dyn Send + Sync> {
         self.0.clone()
+    }
+
+    fn entry(&self) -> Option<Arc<HeldEntry>> {
+        self.0.entry.clone()
     }
 }
 

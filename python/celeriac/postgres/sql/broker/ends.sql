@@ -5,6 +5,7 @@
 --   id, queue, age     of its *run*: the task's id and queue, and the seconds since its start
 --   message            the id that its message has had, if that came from a queue
 --   is_held            the owner must still hold that message. An early task has none any more.
+--   entry, permit      the limit store has that message, and the permit stands for the owner (`limits/messages.sql`)
 --   acknowledges       the commit deletes it
 --   has_failed
 --   may_be_spoiled     the task has met an outage, and runs again if its message is still there
@@ -25,8 +26,13 @@ DECLARE
     has_receipt boolean;
     chord text;
 BEGIN
+    -- First, so that the next snapshot has the receipt of an end that had the lock before.
+    IF _end ? 'permit' THEN
+        is_mine := @schema@.limit_pin(_end ->> 'entry', _end ->> 'permit');
+    END IF;
     SELECT
-        (SELECT owner IS NOT DISTINCT FROM _owner FROM @schema@.message WHERE id = (_end -> 'message')::bigint),
+        CASE WHEN _end ? 'permit' THEN is_mine
+            ELSE (SELECT owner IS NOT DISTINCT FROM _owner FROM @schema@.message WHERE id = (_end -> 'message')::bigint) END,
         (SELECT has_failed <= (_end ? 'has_failed') FROM @schema@.receipt WHERE id = (_end -> 'receipt')::bigint)
     INTO is_mine, has_receipt;
     IF _end ? 'is_held' AND (NOT is_mine OR is_mine AND _end ? 'may_be_spoiled') THEN
@@ -73,7 +79,8 @@ BEGIN
         obstacles := obstacles || obstacle;
         IF obstacle IS NULL THEN
             applied := @schema@.apply_batch(one -> 'writes', substr(_bytes, start, (one -> 'bytes')::integer), one);
-            IF -1 = ANY (applied.copies) THEN
+            -- As in Celery, an errback that cannot be sent leaves its task failed.
+            IF -1 = ANY (applied.copies) AND NOT one ? 'has_failed' THEN
                 RAISE invalid_parameter_value USING MESSAGE = format(
                     'there is no exchange %s', one -> 'writes' -> array_position(applied.copies, -1) - 1 ->> 'exchange');
             END IF;
@@ -86,8 +93,23 @@ BEGIN
         END IF;
         IF one ? 'acknowledges' AND coalesce(obstacle, 'repeated') = 'repeated' THEN
             acknowledged := acknowledged || (one -> 'message')::bigint;
+            IF one ? 'permit' THEN
+                PERFORM @schema@.limit_delete_message(one ->> 'entry');
+            END IF;
         END IF;
         start := start + (one -> 'bytes')::integer;
     END LOOP;
+END
+$$;
+
+-- Commits ends that hold no message, for a worker that has no owner.
+CREATE OR REPLACE PROCEDURE @schema@.commit_ends(_ends text, _bytes bytea, INOUT obstacles text[] DEFAULT NULL) LANGUAGE plpgsql AS $$
+DECLARE
+    ended record;
+BEGIN
+    CALL @schema@.next_transaction(true);
+    ended := @schema@.apply_ends(NULL, _ends::jsonb, _bytes);
+    obstacles := ended.obstacles;
+    CALL @schema@.commit_and_wake_all(@schema@.wakeup_names(ended.urgent), ended.results);
 END
 $$;

@@ -192,7 +192,7 @@ BEGIN
         SELECT
             EXISTS (SELECT FROM @schema@.transient_message WHERE queue = source AND id >= start.first_transient),
             (SELECT due_at FROM @schema@.message WHERE queue = source AND due_at >= start.first_due ORDER BY due_at LIMIT 1),
-            EXISTS (SELECT FROM @schema@.revocation WHERE expires_at > moment)
+            EXISTS (SELECT FROM @schema@.revocation WHERE expires_at > moment) OR EXISTS (SELECT FROM @schema@.pending_revoke)
         INTO has_transient, due, has_revokes;
 
         promoted := '{}';
@@ -233,11 +233,11 @@ BEGIN
                 WITH taken AS (
                     UPDATE @schema@.message SET owner = _owner WHERE id = ANY (picked)
                     RETURNING id, priority, is_redelivered, envelope, body, CASE
-                        WHEN has_revokes AND @schema@.is_revoked(task_id, stamps) THEN @schema@.flagged(added_headers)
+                        WHEN has_revokes AND @schema@.is_revoked(task_id, stamps) THEN @schema@.flagged_by(added_headers, stamps)
                         ELSE added_headers
                     END AS added
                 )
-                SELECT ids || array_agg(id), redelivered || array_agg(is_redelivered), headers || array_agg(added::text),
+                SELECT ids || array_agg(id), redelivered || array_agg(is_redelivered), headers || array_agg(nullif(added - 'celeriac_xid', '{}')::text),
                     envelopes || array_agg(envelope), bodies || array_agg(body), room - count(*)
                 INTO ids, redelivered, headers, envelopes, bodies, room
                 FROM (SELECT * FROM taken ORDER BY priority DESC, id) AS sorted;

@@ -109,9 +109,11 @@ DECLARE
     silent bigint;
     ended text;
     queues text[];
+    ignored text := set_config('lock_timeout', '0', true);
+    -- With a variable as its argument, is_recent is inlined. Otherwise each send and poll would plan it.
+    swept timestamptz := (@schema@.last_sweep()).swept_at;
 BEGIN
-    PERFORM set_config('lock_timeout', '0', true);
-    IF @schema@.is_recent((@schema@.last_sweep()).swept_at, '1 s') THEN
+    IF @schema@.is_recent(swept, '1 s') THEN
         RETURN;
     END IF;
     CALL @schema@.next_transaction(false);
@@ -123,6 +125,7 @@ BEGIN
     PERFORM @schema@.index_tasks();
     CALL @schema@.next_transaction(false);
     PERFORM @schema@.delete_expired();
+    CALL @schema@.settle_revokes();
     FOREACH silent IN ARRAY ARRAY(
         SELECT id FROM @schema@.owner AS one
         WHERE CASE WHEN has_lapsed THEN @schema@.is_lost(one, watched) ELSE @schema@.has_to_lapse(one, watched) END

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
+use celeriac_protocol::revoked::WORKFLOW_REVOKED;
 use celeriac_protocol::{TaskMeta, Value};
 use celeriac_results::{ChordHeader, ResultStore, Saved};
 use futures_util::future::try_join_all;
@@ -23,6 +24,11 @@ impl From<String> for Reason {
     }
 }
 
+/// Whether a part has got this error because its whole workflow is revoked.
+pub(super) fn is_of_revoked_workflow(error: &Exception) -> bool {
+    error.kind == "TaskRevokedError" && error.text() == WORKFLOW_REVOKED
+}
+
 /// The results of a header, nested like its groups, or the reason why there are none. Results that the header lacks are
 /// awaited for `timeout`.
 pub(super) async fn join(
@@ -31,6 +37,9 @@ pub(super) async fn join(
     timeout: Duration,
 ) -> Result<Value, Reason> {
     let ChordHeader { parts, saved } = header;
+    if let Some(cause) = parts.iter().filter_map(TaskMeta::exception).find(is_of_revoked_workflow) {
+        return Err(Reason { text: cause.text(), cause: Some(cause) });
+    }
     // `saved` is the nested structure of the header's result ids. Without it, the header is a flat list of its parts.
     let Some(saved) = saved else {
         let result = |part: TaskMeta| match part.exception() {
