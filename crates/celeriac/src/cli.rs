@@ -1,6 +1,7 @@
 //! The command line of a Rust program with tasks: `worker`, `beat`, `schedule`, `call`, `result`, `purge`, `list`, `status`, `inspect`,
 //! `control`, `events` and `graph`, with the options, output and exit codes of Celery's command. `probe` checks the
-//! health of a worker that was started with `--http` or `--liveness-file`.
+//! health of a worker that was started with `--http` or `--liveness-file`. With the feature `postgres`, `postgres migrate` and
+//! `postgres check` install and check the program's schema.
 //!
 //! ```no_run
 //! #[celeriac::task(name = "tasks.add")]
@@ -69,6 +70,8 @@ mod orphans;
 mod output;
 mod overrides;
 mod pidfile;
+#[cfg(feature = "postgres")]
+mod postgres;
 mod pretty;
 mod process;
 mod purge;
@@ -99,6 +102,8 @@ pub mod parts {
     pub use super::output::Output;
     pub use super::overrides::{autoscale_keepalive, configured, heartbeat, revokes};
     pub use super::pidfile::Pidfile;
+    #[cfg(feature = "postgres")]
+    pub use super::postgres::{Migrate, check_schema};
     pub use super::process::{interrupted, log_failure, open_log, react, report, say};
     pub use super::purge::purge_at_start;
     pub use super::runtime::on_one_thread;
@@ -172,6 +177,8 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     }
     // Commands that need no results open no store: `CELERY_RESULT_BACKEND` may name one that only Python can open.
     let uses_results = matches!(command, Command::Call(_) | Command::Result(_) | Command::Graph { .. });
+    #[cfg(feature = "postgres")]
+    let uses_results = uses_results || matches!(command, Command::Postgres { .. });
     if !uses_results && global.value::<String>("result-backend").is_none() {
         builder = builder.result_backend("disabled://");
     }
@@ -188,6 +195,8 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
             Command::Inspect(options) => remote::run(&app, console, Kind::Inspect, options).await,
             Command::Control(options) => remote::run(&app, console, Kind::Control, options).await,
             Command::Events(options) => events::run(&app, console, &options).await,
+            #[cfg(feature = "postgres")]
+            Command::Postgres { what } => postgres::run(&app, console, &what).await,
             Command::Graph { what: args::Graph::Bootsteps } => graph(&app, console),
         };
         app.close().await;

@@ -96,12 +96,15 @@ pub mod events;
 #[doc(hidden)]
 pub mod exported;
 pub mod extract;
+mod failed;
 mod group_result;
 mod input;
 mod lineage;
 mod mailbox;
 mod outcome;
 mod parameters;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 mod probe;
 pub mod results;
 mod revoke;
@@ -142,6 +145,7 @@ pub use celeriac_protocol::codec::{Compression, Serializer};
 pub use celeriac_protocol::result::Exception;
 pub use celeriac_protocol::types;
 pub use celeriac_protocol::{Map, Signature, State, TaskMeta, Value, ValueError, from_value, to_value};
+pub use celeriac_results::TaskStatus;
 /// A parameter of a [`task`] that the worker provides: it has the details of the call, retries or replaces it, and
 /// knows the soft time limit.
 ///

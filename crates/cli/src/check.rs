@@ -42,7 +42,7 @@ use rustix::process::Pid;
 use self::findings::{Area, Findings};
 use self::options::Options;
 use self::process::{AppProcess, NotLoaded, Source};
-use crate::python::{self, Stop, inherited, plugin};
+use crate::python::{self, Globals, Stop, inherited, plugin};
 
 /// A second name of this command. If the app adds its own `check` to Celery, that one runs under the name `check`.
 pub const OTHER_NAME: &str = "check-worker";
@@ -75,16 +75,29 @@ fn check(words: &[String], at: usize, source: Source) -> Result<ExitCode, Stop> 
         Err(error) => return Ok(options::refuse(&error)),
     };
     let mut findings = Findings::default();
+    let database =
+        only_database(&Globals::read(&words[..at])).filter(|_| !matches!(source, Source::Loaded(..)));
     match parts::on_one_thread(|| examine(&options, source, &mut findings))? {
         Ok(()) => {}
         Err(NotLoaded::Usage(error)) => return Ok(options::refuse(&error)),
         Err(NotLoaded::OwnCommand) => return python::celery::run(words, at),
+        Err(NotLoaded::Failed { reason, .. }) if let Some(url) = &database => {
+            findings.about(Area::App, None).not_checked("start", reason);
+            let mut about = findings.about(Area::Broker, Some(url));
+            parts::on_one_thread(|| postgres::examine_alone(url, options.timeout, &mut about))?;
+        }
         Err(NotLoaded::Failed { reason, advice }) => {
             findings.about(Area::App, None).error("start", reason).advise(advice);
         }
     }
     output::print(&findings, options.json)?;
     Ok(ExitCode::from(findings.exit_code(options.strict)))
+}
+
+/// The broker of a command line that names PostgreSQL and no app. It is checked even where there is no Python.
+fn only_database(globals: &Globals) -> Option<String> {
+    let is_postgres = |url: &String| celeriac_postgres::DESCRIPTION.serves(url);
+    globals.broker.clone().filter(|url| is_postgres(url) && !globals.may_have_app() && !globals.has_config)
 }
 
 async fn examine(options: &Options, source: Source, findings: &mut Findings) -> Result<(), NotLoaded> {

@@ -43,7 +43,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("limits", Python(monitor::run), "Show or return the tasks that wait for their limits"),
     ("show", Python(monitor::run), "Show what a task does, what waits, and what is slow"),
     ("export-config", Python(export::run), "Write the settings of an app to a file for Rust programs"),
-    ("postgres", Python(postgres::run), "Install a broker or a limit store in PostgreSQL, or print its SQL"),
+    ("postgres", Python(postgres::run), "Install or check the schema in PostgreSQL, or print its SQL"),
     ("status", Client, "Show the workers that are online"),
     ("inspect", Client, "Ask workers for information"),
     ("control", Client, "Control workers"),

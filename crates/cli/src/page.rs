@@ -25,7 +25,7 @@ Rust program the same commands for its own tasks.
 const OTHERS: &str = "\
 | `run`, `demo`, `redis` | See below |
 
-Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `show`, [`export-config`](../guides/move-a-task.md), [`postgres`](../brokers/postgresql.md#schema-and-roles), `run`, `demo` and `redis`. For a
+Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `show`, [`export-config`](../guides/move-a-task.md), `run`, `demo` and `redis`. A Rust program's [`postgres`](../brokers/postgresql.md#schema-and-roles) needs that feature, and takes `-b` before the command. For a
 Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,
@@ -80,7 +80,8 @@ fn page() -> String {
     page += &options(/* global */ true);
     page += WORKER;
     page += &options(/* global */ false);
-    let program = parts::command();
+    // Its command `postgres` is a part of this program's, which comes below.
+    let program = parts::command().mut_subcommand("postgres", |command| command.hide(true));
     let shown = &mut Shown::new();
     page += &section(&crate::check::options::command(), "check", shown);
     page += CHECK;

@@ -1,34 +1,28 @@
-//! `celeriac postgres migrate`: installs or migrates the schema of the broker and the limit store, or prints its SQL.
+//! `celeriac postgres`: finds the database of a Python app or of `-b`, and runs the commands of a Rust program there.
 
-use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use celeriac::__private::variable;
-use celeriac::cli::parts;
-use celeriac_broker::Transport;
-use celeriac_broker::url::split;
+use celeriac::cli::parts::{self, Console, Migrate};
+use celeriac::postgres::{Migration, Schema};
 use celeriac_limits::PostgresTarget;
-use celeriac_postgres::PostgresTransport;
-use celeriac_postgres::admin::{self, Admin, Found, Installation};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 
 use crate::print::say;
 use crate::python::{self, Globals, Stop};
 
-/// Manage the schema of a PostgreSQL database that is used as a broker or a limit store.
+const CONSOLE: Console = Console { colours: false, quiet: false };
+
+/// Manage the schema of a PostgreSQL database that is used as a broker, a result store or a limit store.
 #[derive(Debug, Parser)]
 #[command(name = "postgres", bin_name = "celeriac [-A APP] postgres")]
 pub enum Command {
     /// Install the schema, or migrate it to this version; exit with 1 if it is too new.
     Migrate {
-        /// Do not connect, but print the SQL that installs the schema and lets a role use it.
-        #[arg(long)]
-        sql: bool,
-        /// The role that gets the permissions; the user of the URL by default.
-        #[arg(long, value_name = "NAME", requires = "sql")]
-        role: Option<String>,
+        #[command(flatten)]
+        options: Migrate,
         /// The broker's URL; that of the app, or CELERY_BROKER_URL, by default.
         #[arg(short, long, value_name = "URL")]
         broker: Option<String>,
@@ -36,30 +30,44 @@ pub enum Command {
         #[arg(long, conflicts_with = "broker")]
         limits: bool,
     },
+    /// Exit with 1 unless the schema has this version, and the role may use it.
+    Check {
+        /// The broker's URL, as above.
+        #[arg(short, long, value_name = "URL")]
+        broker: Option<String>,
+    },
 }
 
 /// Runs a command line, whose command is at this position.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let globals = Globals::read(&words[..at]);
-    let Command::Migrate { sql, role, broker, limits } = match Command::try_parse_from(&words[at..]) {
+    let command = match Command::try_parse_from(&words[at..]) {
         Ok(command) => command,
         Err(error) if globals.may_have_app() => return python::plugin::run_or_exit(words, at, &error),
         Err(error) => error.exit(),
     };
-    let role = role.as_deref();
-    if limits {
-        let store = limit_store(&words[..=at], &globals, broker)?;
-        match sql {
-            true => print(store.installation.script(&store.address, role))?,
-            false => parts::on_one_thread(|| migrate_limits(&store))??,
+    let words = &words[..=at];
+    let done = match command {
+        Command::Migrate { options, broker, limits: true } => {
+            let store = limit_store(words, &globals, broker)?;
+            match options.sql {
+                true => Migrate::print(store.installation.script(&store.address, options.role.as_deref())),
+                false => Ok(parts::on_one_thread(|| migrate_limits(&store))??),
+            }
         }
-    } else {
-        let transport = transport(&broker_url(&words[..=at], globals, broker)?)?;
-        match sql {
-            true => print(admin::script(&transport, role))?,
-            false => parts::on_one_thread(|| migrate(&transport))??,
+        Command::Migrate { options, broker, .. } => {
+            let schema = schema(&broker_url(words, globals, broker)?)?;
+            parts::on_one_thread(|| options.run(&schema, CONSOLE))?
         }
-    }
+        Command::Check { broker } => {
+            let schema = schema(&broker_url(words, globals, broker)?)?;
+            parts::on_one_thread(|| parts::check_schema(&schema, CONSOLE))?
+        }
+    };
+    done.map_err(|error| match error {
+        parts::Error::Usage(reason) => usage(&reason),
+        error => error.into(),
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -87,39 +95,17 @@ fn limit_store(words: &[String], globals: &Globals, broker: Option<String>) -> R
     Ok(PostgresTarget::new(&url).map_err(anyhow::Error::from)?)
 }
 
-fn print(script: Result<String, String>) -> Result<()> {
-    let script = script.map_err(|reason| usage(&format!("{reason}; name the role with --role")))?;
-    std::io::stdout().write_all(script.as_bytes()).context("cannot write to standard output")
+fn schema(url: &str) -> Result<Schema> {
+    let schema = Schema::new(url)?;
+    schema.ignored().iter().for_each(|setting| eprintln!("celeriac: the broker ignores {setting}"));
+    Ok(schema)
 }
 
-fn transport(url: &str) -> Result<PostgresTransport> {
-    ensure!(split(url).len() == 1, "the broker has several URLs; name one of them with -b");
-    let transport: PostgresTransport = url.parse()?;
-    transport.ignored().iter().for_each(|setting| eprintln!("celeriac: the broker ignores {setting}"));
-    Ok(transport)
-}
-
-async fn migrate(transport: &PostgresTransport) -> Result<()> {
-    report(
-        &Admin::open(transport).await?.migrate().await?,
-        transport.schema().name(),
-        &transport.display_url(),
-    );
-    Ok(())
-}
-
+/// The store's own errors name the option `--limits`.
 async fn migrate_limits(store: &PostgresTarget) -> Result<()> {
-    report(&store.migrate().await?, store.installation.schema.name(), &store.display_url);
+    let found = store.migrate().await?;
+    say(&Migration::new(found, store.installation.schema.name(), &store.display_url).to_string());
     Ok(())
-}
-
-fn report(found: &Found, schema: &str, url: &str) {
-    let (place, newest) = (format!("the schema {schema} in {url}"), Installation::version());
-    say(&match *found {
-        Found { is_outdated: false, version } => format!("Nothing to do: {place} has version {version}"),
-        Found { version: 0, .. } => format!("Installed version {newest} of {place}"),
-        Found { version, .. } => format!("Migrated {place} from version {version} to {newest}"),
-    });
 }
 
 fn usage(reason: &str) -> anyhow::Error {

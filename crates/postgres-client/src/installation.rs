@@ -31,6 +31,7 @@ pub enum Occasion {
     Command,
 }
 
+#[derive(Clone, Copy)]
 pub struct Found {
     /// 0 if it is not installed.
     pub version: i32,

@@ -2,6 +2,7 @@
 //! on request.
 
 mod facts;
+mod migration;
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 pub use self::facts::{ConnectionLimit, Facts, Holder};
+pub use self::migration::Migration;
 use crate::link::{Parameter, Target, column};
 use crate::transport::PostgresTransport;
 

@@ -111,6 +111,12 @@ pub(super) enum Command {
     Events(Events),
     /// Check the health of a worker or a scheduler: exit code 0 if it passes, else 1.
     Probe(Probe),
+    /// Install or check the schema in PostgreSQL.
+    #[cfg(feature = "postgres")]
+    Postgres {
+        #[command(subcommand)]
+        what: super::postgres::Command,
+    },
     /// Print a graph of a worker's steps, for `dot`.
     Graph {
         #[command(subcommand)]

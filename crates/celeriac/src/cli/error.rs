@@ -62,6 +62,9 @@ pub enum Error {
         /// Why.
         error: io::Error,
     },
+    /// The schema in PostgreSQL cannot be used as it is.
+    #[error("{0}")]
+    NotReady(String),
     /// No worker answered.
     #[error("No nodes replied within time constraint")]
     NoNodes,

@@ -164,7 +164,7 @@ async fn open(
     match check_of(transport) {
         Check::File | Check::Unreachable => return Ok(Opened::Local),
         Check::Postgres => {
-            return Ok(Opened::Postgres(Box::new(postgres::Server::open(url, process).await?)));
+            return Ok(Opened::Postgres(Box::new(postgres::Server::open(url, process.timeout).await?)));
         }
         _ => {}
     }

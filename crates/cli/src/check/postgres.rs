@@ -20,8 +20,6 @@ use super::uses;
 const OWN_CONNECTIONS: usize = 2;
 /// A snapshot, which keeps VACUUM from removing dead rows, gets a warning after so many transactions or this time.
 const OLD: (i32, Duration) = (10_000, Duration::from_secs(300));
-/// The most permissions that a finding names.
-const MAX_NAMES: usize = 3;
 const GRANT: &str = "Have an administrator run what `celeriac -A APP postgres migrate --sql` prints.";
 
 pub struct Server {
@@ -32,10 +30,10 @@ pub struct Server {
 }
 
 impl Server {
-    pub async fn open(url: &str, process: &AppProcess) -> Result<Self, String> {
+    pub async fn open(url: &str, timeout: Duration) -> Result<Self, String> {
         let transport = url.parse::<PostgresTransport>().map_err(|error| error.reason)?;
-        let admin = within(process.timeout, Admin::open(&transport)).await.map_err(reason)?;
-        let facts = within(process.timeout, admin.facts()).await.map_err(reason)?;
+        let admin = within(timeout, Admin::open(&transport)).await.map_err(reason)?;
+        let facts = within(timeout, admin.facts()).await.map_err(reason)?;
         Ok(Server { admin, facts, schema: transport.schema().name().to_owned(), quirks: transport.quirks() })
     }
 
@@ -83,12 +81,28 @@ impl Server {
             Ok(limit) => connections(&limit, worker, self.facts.is_pooled, about),
             Err(error) => about.not_checked("connections", reason(error)),
         }
-        match within(process.timeout, self.admin.oldest_holder()).await {
+        self.examine_upkeep(process.timeout, about).await;
+        is_ready
+    }
+
+    async fn examine_upkeep(&self, timeout: Duration, about: &mut About<'_>) {
+        match within(timeout, self.admin.oldest_holder()).await {
             Ok(holder) => dead_rows(holder, about),
             Err(error) => about.not_checked("vacuum", reason(error)),
         }
         settings(&self.facts, about);
-        is_ready
+    }
+}
+
+/// Checks what needs no app: the connection, the schema, the permissions and the server's settings.
+pub async fn examine_alone(url: &str, timeout: Duration, about: &mut About<'_>) {
+    match Server::open(url, timeout).await {
+        Ok(server) => {
+            server.describe(about);
+            schema(&server.schema, within(timeout, server.admin.schema()).await, about);
+            server.examine_upkeep(timeout, about).await;
+        }
+        Err(reason) => _ = about.error("connection", reason),
     }
 }
 
@@ -112,25 +126,12 @@ pub async fn examine_sending(process: &AppProcess, about: &mut About<'_>) {
 
 fn schema(name: &str, state: Result<SchemaState, Error>, about: &mut About<'_>) -> bool {
     match &state {
-        Ok(SchemaState::Ready(version)) => {
-            about.ok("schema", format!("{name} has version {version}"));
+        Ok(state @ SchemaState::Ready(_)) => {
+            about.ok("schema", state.describe(name));
             about.ok("rights", "the permissions suffice");
         }
-        Ok(SchemaState::Outdated(0)) => {
-            about.ok("schema", format!("{name} is not installed; the worker installs it"))
-        }
-        Ok(SchemaState::Outdated(version)) => {
-            about.ok("schema", format!("{name} has the old version {version}; the worker migrates it"))
-        }
-        Ok(SchemaState::Forbidden(lacking)) => {
-            let mut names = lacking[..lacking.len().min(MAX_NAMES)].join("; ");
-            if lacking.len() > MAX_NAMES {
-                names += &format!("; and {} more", lacking.len() - MAX_NAMES);
-            }
-            about
-                .error("rights", format!("the role lacks these permissions in {name}: {names}"))
-                .advise(GRANT)
-        }
+        Ok(state @ SchemaState::Outdated(_)) => about.ok("schema", state.describe(name)),
+        Ok(state @ SchemaState::Forbidden(_)) => about.error("rights", state.describe(name)).advise(GRANT),
         Err(error) => _ = about.error("schema", reason(error.clone())),
     }
     matches!(state, Ok(SchemaState::Ready(_)))

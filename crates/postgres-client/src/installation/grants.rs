@@ -39,6 +39,26 @@ pub enum SchemaState {
     Ready(i32),
 }
 
+impl SchemaState {
+    /// A sentence about the schema with this name.
+    pub fn describe(&self, name: &str) -> String {
+        const MAX_NAMES: usize = 3;
+        match self {
+            SchemaState::Ready(version) => format!("{name} has version {version}"),
+            SchemaState::Outdated(0) => format!("{name} is not installed; the worker installs it"),
+            SchemaState::Outdated(version) => {
+                format!("{name} has the old version {version}; the worker migrates it")
+            }
+            SchemaState::Forbidden(lacking) => {
+                let (named, others) = lacking.split_at(lacking.len().min(MAX_NAMES));
+                let more =
+                    if others.is_empty() { String::new() } else { format!("; and {} more", others.len()) };
+                format!("the role lacks these permissions in {name}: {}{more}", named.join("; "))
+            }
+        }
+    }
+}
+
 impl Installation {
     pub async fn state(&self, session: &Session) -> Result<SchemaState, Fault> {
         let found = self.look(session, Occasion::Start).await?;
