@@ -35,6 +35,15 @@ async fn the_guide_works(server: &Postgres) -> anyhow::Result<()> {
     let mut outside = pool.acquire().await?;
     let error = app.send_in(celeriac::sqlx!(&mut outside), send_receipt::new(1)).await.unwrap_err();
     assert!(error.to_string().contains("no open transaction"), "{error}");
+    let mut tx = pool.begin().await?;
+    let mut counts = Vec::new();
+    for _ in 0..3 {
+        app.send_in(celeriac::sqlx!(&mut tx), send_receipt::new(1)).await?;
+        let count = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM pg_prepared_statements");
+        counts.push(count.fetch_one(&mut *tx).await?);
+    }
+    assert_eq!(counts[1], counts[2], "each send leaves a prepared statement");
+    tx.rollback().await?;
     let own = app.clone();
     tokio::spawn(async move { place_order(&own, &pool, "coffee").await }).await??;
     let id = server.sql(&database, "SELECT task_id FROM celeriac.message");

@@ -53,7 +53,8 @@ impl Transaction for &tokio_postgres::Transaction<'_> {
 /// It takes a `&mut sqlx::Transaction`, or a `&mut PgConnection` that is in one. A pool does not compile, and a connection
 /// outside a transaction gets an error.
 ///
-/// It expands to calls of whatever `sqlx` names in your module, so your program chooses the version, from 0.8 on.
+/// It expands to calls of whatever `sqlx` names in your module, so your program chooses the version, from 0.8 on. Its
+/// statements have no names, which suits PgBouncer. Before 0.8.6, sqlx names them all, so they go into its cache there.
 #[macro_export]
 macro_rules! sqlx {
     ($transaction:expr $(,)?) => {{
@@ -69,10 +70,19 @@ macro_rules! sqlx {
                 ::std::string::String,
                 ::std::boxed::Box<dyn ::std::error::Error + ::std::marker::Send + ::std::marker::Sync>,
             > {
+                // A version that names a statement which is not persistent never closes it.
+                static NAMES_ALL: ::std::sync::OnceLock<bool> = ::std::sync::OnceLock::new();
+                if NAMES_ALL.get().is_none() {
+                    let is_named = sqlx::query_scalar::<sqlx::Postgres, bool>(
+                        "SELECT EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE statement = current_query())",
+                    );
+                    let _ = NAMES_ALL.set(is_named.persistent(false).fetch_one(&mut *self.0).await?);
+                }
+                let is_cached = NAMES_ALL.get() == ::std::option::Option::Some(&true);
                 // `QueryBuilder` is the only API for SQL that is not `'static` which is the same in all versions of
                 // sqlx.
                 let mut builder = sqlx::QueryBuilder::<sqlx::Postgres>::new(sql);
-                let query = builder.build_query_scalar().bind(text).bind(bytes).persistent(false);
+                let query = builder.build_query_scalar().bind(text).bind(bytes).persistent(is_cached);
                 ::std::result::Result::Ok(query.fetch_one(&mut *self.0).await?)
             }
         }
@@ -82,7 +92,7 @@ macro_rules! sqlx {
 }
 
 /// A transaction as the broker takes it.
-pub(super) struct Joined<T>(pub T);
+pub(crate) struct Joined<T>(pub T);
 
 #[async_trait]
 impl<T: Transaction> CallerTransaction for Joined<T> {
