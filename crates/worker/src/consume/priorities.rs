@@ -44,7 +44,7 @@ impl Priorities {
             self.is_looking = false;
             tracing::warn!(
                 "Priorities have no effect in the queue {}. On PostgreSQL they need priority_order=lowest_first for \
-                 the order of Redis, or task_queue_max_priority for that of RabbitMQ.",
+                 the order of Redis, or highest_first with task_queue_max_priority for that of RabbitMQ.",
                 delivery.queue
             );
         }

@@ -49,8 +49,8 @@ fn why_ignored(transport: &dyn Transport, queue: &Queue) -> Option<&'static str>
         _ if queue.max_priority.map(i64::from).or_else(argument) > Some(0) => None,
         // The broker can order priorities either way, and the app has not chosen one.
         _ if quirks.lacks_priority_order => Some(
-            "They need priority_order=lowest_first for the order of Redis, or task_queue_max_priority for that of \
-             RabbitMQ.",
+            "They need priority_order=lowest_first for the order of Redis, or highest_first with \
+             task_queue_max_priority for that of RabbitMQ.",
         ),
         _ => Some(
             "They need task_queue_max_priority, or its own max_priority if it is in task_queues. On RabbitMQ and \
