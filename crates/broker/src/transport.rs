@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::commit::Batch;
 use crate::description::{Description, Quirks};
 use crate::transaction::{self, CallerTransaction, JoinError, Joining};
 use crate::{Capabilities, Connection, Error, LeaseTerms, StandardFeature};
@@ -114,7 +115,7 @@ pub trait Transport: Send + Sync + fmt::Debug {
         self.connect().await
     }
 
-    /// Stores all of these tasks in a caller's transaction, or none, if the broker
+    /// Stores all of these tasks and writes in a caller's transaction, or none, if the broker
     /// [can](crate::description::Quirks::joins_transactions). It needs no open connection.
     ///
     /// # Errors
@@ -124,8 +125,22 @@ pub trait Transport: Send + Sync + fmt::Debug {
         &self,
         _transaction: &mut dyn CallerTransaction,
         _tasks: &[Joining],
+        _writes: &Batch,
     ) -> Result<(), JoinError> {
         Err(transaction::unsupported(self.name()).into())
+    }
+
+    /// Identifies its database as a result store does, if that can have the results too. Only PostgreSQL has one.
+    fn database(&self) -> Option<String> {
+        None
+    }
+
+    /// Makes writes to the result store in that [`database`](Self::database).
+    ///
+    /// # Errors
+    /// Those of connecting and publishing.
+    async fn write(&self, _writes: &Batch) -> Result<(), Error> {
+        Err(Error::Unsupported { transport: self.name(), what: "write results" })
     }
 
     /// Reports that the address with this [`display_url`](Transport::display_url) has gone silent. A transport with

@@ -39,6 +39,8 @@ use std::time::Duration;
 use celeriac_protocol::Map;
 use celeriac_protocol::control::commands::{find, is_kept};
 
+#[cfg(feature = "postgres")]
+pub(crate) use self::broadcast::revoke_lifetime;
 pub use self::commands::AddConsumer;
 pub use self::inspect::Inspect;
 pub use self::options::BroadcastOptions;

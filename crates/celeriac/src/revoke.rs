@@ -1,6 +1,20 @@
-//! Revokes calls by their results.
+//! Revokes calls and workflows, by their ids or their results.
+
+#[cfg(feature = "postgres")]
+mod transaction;
 
 use crate::{App, AsyncResult, ControlError, GroupResult};
+
+impl App {
+    /// Revokes a call, or a workflow by the id of what [`start`](Self::start) has returned. Another process may have sent it.
+    /// Tasks that already run continue. No other step runs, no errback is called, and the state of the id becomes `REVOKED`.
+    ///
+    /// # Errors
+    /// Those of [`Control::revoke`](crate::control::Control::revoke).
+    pub async fn revoke(&self, id: &str) -> Result<(), ControlError> {
+        self.control().revoke([id]).await.map(drop)
+    }
+}
 
 impl<T> AsyncResult<T> {
     /// Revokes the call, or all tasks of its workflow: workers skip them. Tasks that already run continue.

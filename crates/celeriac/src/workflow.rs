@@ -60,6 +60,7 @@
 //!
 //! They travel in Celery's form, so each task may run in Rust or in Python.
 
+mod announce;
 mod ending;
 mod plan;
 pub(crate) mod start;

@@ -6,6 +6,7 @@ mod arguments;
 mod beat;
 mod callbacks;
 mod calls;
+mod cancelling;
 mod ci;
 mod cli;
 mod client;
@@ -19,6 +20,8 @@ mod large_groups;
 mod log;
 mod long_chains;
 mod middleware;
+#[cfg(feature = "postgres")]
+mod preset;
 mod priorities;
 mod python_types;
 mod result_store;

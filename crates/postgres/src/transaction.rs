@@ -6,24 +6,32 @@
 mod commits;
 mod destination;
 mod identity;
+mod revoke;
 mod statement;
 
 use std::sync::{Arc, OnceLock};
 
 use celeriac_broker::Error;
+use celeriac_broker::commit::Batch;
 use celeriac_broker::transaction::{CallerTransaction, JoinError, Joining};
 use serde::Deserialize;
 
 use self::commits::Commits;
 use self::destination::Destination;
+pub(crate) use self::destination::STARTED;
 use self::identity::Identity;
-use self::statement::{ask, no_transaction};
-use crate::row::{Batch, Outgoing, ensure_fits};
+pub use self::revoke::revoke_write;
+pub(crate) use self::statement::ask;
+use self::statement::no_transaction;
+use crate::row::{self, Outgoing, ensure_fits};
 use crate::server::{IO, Server};
 
 /// Stores the messages. `Destination::of` has given the transaction an id before. If there is none now, the connection
 /// commits each statement by itself, so this stores nothing and answers with `null`.
 const SEND: &str = "CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'null' ELSE @schema@.send_in($1::text, $2::bytea) END";
+
+/// A transaction is watched for its queues. One that only revokes has this one, so that its commit is followed up too.
+const NO_QUEUE: &str = "celeriac.revoke";
 
 /// The answer of the function `send_in`. `Missing` names an exchange that does not exist. `Unseen` names one that has
 /// no queue for a message, in a transaction whose snapshot may be too old to show that queue.
@@ -53,6 +61,7 @@ impl Transactions {
         &self,
         transaction: &mut dyn CallerTransaction,
         tasks: &[Joining],
+        writes: &Batch,
     ) -> Result<(), JoinError> {
         let (schema, order) = (self.server.target.schema(), self.server.target.order);
         let mut messages = Vec::new();
@@ -61,8 +70,10 @@ impl Transactions {
             // The transaction declares nothing, so each message carries its exchange's bindings.
             messages.push(declared.iter().fold(outgoing, Outgoing::carrying));
         }
-        ensure_fits(messages.iter().map(Outgoing::size).sum())?;
-        let Batch { facts, bytes } = Batch::of(&messages)?;
+        ensure_fits(messages.iter().map(Outgoing::size).sum::<usize>() + writes.size())?;
+        let mut batch = writes.clone();
+        batch.append(&row::batch(&messages)?);
+        let (facts, bytes) = (batch.facts(), batch.bytes());
 
         // The caller's connection must lead to the broker's database. The broker is asked first, because its first
         // connection installs the schema, which the check of the caller's permissions needs.
@@ -73,11 +84,12 @@ impl Transactions {
             if known.as_ref() == Some(&destination.database) { known } else { self.identity.ask().await? };
         destination.ensure_can_send(broker.as_ref(), &self.server.target)?;
 
-        let sent: Option<Sent> = ask(transaction, &schema.apply(SEND), &facts, &bytes).await?;
+        let sent: Option<Sent> = ask(transaction, &schema.apply(SEND), &facts, bytes).await?;
         match sent.ok_or_else(no_transaction)? {
             Sent::Missing { missing } => Err(Error::NotFound(format!("exchange {missing}")).into()),
             Sent::Unseen { unseen } => Err(JoinError::OldSnapshot(unseen)),
-            Sent::Stored { transaction, queues } => {
+            Sent::Stored { transaction, mut queues } => {
+                queues.extend(tasks.is_empty().then(|| NO_QUEUE.to_owned()));
                 if let Ok(runtime) = IO.handle() {
                     self.commits
                         .get_or_init(|| Commits::start(self.server.clone(), runtime))

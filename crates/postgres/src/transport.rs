@@ -6,17 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use celeriac_broker::commit::Batch;
 use celeriac_broker::description::priority_order::{HIGHEST_FIRST, LOWEST_FIRST, OPTION};
 use celeriac_broker::description::{Description, Quirks};
 use celeriac_broker::transaction::{CallerTransaction, JoinError, Joining};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{Connection, Error, LeaseTerms, Transport};
 use celeriac_postgres_client::{Address, BROKER_OPTIONS, Schema, Session, display_url, parse_url};
+use tokio_postgres::types::Type;
 
 use crate::connection::PostgresConnection;
-use crate::consume::{LostOwners, Strategy};
+use crate::consume::{Owners, Strategy};
 use crate::description::DESCRIPTION;
-use crate::link::Target;
+use crate::link::{Parameter, Target};
 use crate::server::{IO, Server};
 use crate::transaction::Transactions;
 
@@ -34,8 +36,7 @@ const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(3600);
 #[derive(Clone)]
 pub struct PostgresTransport {
     pub(crate) server: Arc<Server>,
-    /// The consumers whose connections were lost. A later connection releases or takes over their messages.
-    lost: Arc<LostOwners>,
+    owners: Owners,
     transactions: Arc<Transactions>,
     /// The silence after which the messages of Celery's worker return.
     visibility_timeout: Duration,
@@ -52,8 +53,8 @@ impl PostgresTransport {
     }
 
     async fn open(&self, terms: Option<LeaseTerms>) -> Result<Arc<dyn Connection>, Error> {
-        let (server, lost) = (self.server.clone(), self.lost.clone());
-        Ok(Arc::new(IO.run(PostgresConnection::open(server, lost, terms)).await?))
+        let (server, owners) = (self.server.clone(), self.owners.clone());
+        Ok(Arc::new(IO.run(PostgresConnection::open(server, owners, terms)).await?))
     }
 }
 
@@ -94,7 +95,7 @@ impl FromStr for PostgresTransport {
         let strategy = Strategy::read(address.text("queue_order_strategy")).map_err(fail)?;
         let server = Arc::new(Server::new(Target::new(address, schema, order, display_url), strategy));
         let transactions = Arc::new(Transactions::new(server.clone()));
-        Ok(PostgresTransport { server, lost: Arc::default(), transactions, visibility_timeout })
+        Ok(PostgresTransport { server, owners: Owners::default(), transactions, visibility_timeout })
     }
 }
 
@@ -151,8 +152,23 @@ impl Transport for PostgresTransport {
         &self,
         transaction: &mut dyn CallerTransaction,
         tasks: &[Joining],
+        writes: &Batch,
     ) -> Result<(), JoinError> {
-        self.transactions.publish(transaction, tasks).await
+        self.transactions.publish(transaction, tasks, writes).await
+    }
+
+    fn database(&self) -> Option<String> {
+        Some(self.server.target.address.database(self.schema()))
+    }
+
+    async fn write(&self, writes: &Batch) -> Result<(), Error> {
+        let (server, writes) = (self.server.clone(), writes.clone());
+        IO.run(async move {
+            let (facts, bytes) = (writes.facts(), writes.bytes());
+            let parameters: [Parameter<'_>; 2] = [(&facts, Type::TEXT), (&bytes, Type::BYTEA)];
+            server.requests().await?.row("CALL @schema@.send_all($1, $2)", &parameters).await.map(drop)
+        })
+        .await
     }
 
     async fn is_reachable(&self) -> bool {

@@ -10,6 +10,10 @@ use uuid::{Uuid, Variant, Version};
 pub const REVOKES_MAX: usize = 50_000;
 /// How long it keeps them, in seconds (`REVOKE_EXPIRES`).
 pub const REVOKE_EXPIRES: f64 = 10_800.0;
+/// The stamp that has the id of a task's workflow. A revoke of that id also revokes the task.
+pub const WORKFLOW_STAMP: &str = "celeriac_workflow";
+/// The reason that such a task gets as its result.
+pub const WORKFLOW_REVOKED: &str = "workflow revoked";
 /// The maximum length of an id in bytes. Celery's are UUIDs of 36.
 const MAX_ID: usize = 1024;
 

@@ -32,7 +32,7 @@ pub use self::conf::shown as without_secrets;
 pub use self::error::CommandError;
 pub use self::flags::RevokeRows;
 pub(crate) use self::kept::{KeepRevokes, ReadAhead};
-pub use self::kept::{keep_revoke, kept_revokes_topology};
+pub use self::kept::{keep_revoke, kept_revokes_topology, revoke_note};
 pub use self::signal::signal_name;
 pub(crate) use self::step::Control;
 pub use crate::broker::topology::{Codec, decode, encode};

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use celeriac_broker::commit::Batch;
 use celeriac_broker::description::{Description, Quirks};
 use celeriac_broker::transaction::{CallerTransaction, JoinError, Joining};
 use celeriac_broker::{Capabilities, Connection, Error, StandardFeature, Transport};
@@ -116,8 +117,9 @@ impl Transport for Failover {
         &self,
         transaction: &mut dyn CallerTransaction,
         tasks: &[Joining],
+        writes: &Batch,
     ) -> Result<(), JoinError> {
-        self.current().publish_in(transaction, tasks).await
+        self.current().publish_in(transaction, tasks, writes).await
     }
 
     /// Moves on to the next address if the current one is `display_url`, which has gone silent.

@@ -15,7 +15,7 @@ use super::options::BroadcastOptions;
 use super::reply::Reply;
 use crate::client_parts::ClientParts;
 use crate::mailbox::Mailbox;
-use crate::{ControlError, environment};
+use crate::{ControlError, Settings, environment};
 
 const MAX_REPLIES: usize = 100_000;
 /// The size at which no further replies are collected.
@@ -90,20 +90,20 @@ async fn prepare(
     let message = encoded.await.map_err(|reason| ControlError::Encode { method: method.clone(), reason })?;
     by_codec::keep_revoke(&app.producer, settings, &method, &message).await;
     let Some(rows) = rows else { return Ok((message, Ok(()))) };
-    Ok((message, rows.store(revoke_lifetime(app)).await))
+    Ok((message, rows.store(revoke_lifetime(&app.settings)).await))
 }
 
 /// How long a stored revoke lasts. A client reads the variable here, because only a worker has it in its settings.
-fn revoke_lifetime(app: &ClientParts) -> Duration {
+pub(crate) fn revoke_lifetime(settings: &Settings) -> Duration {
     let Some(text) = environment::variable("CELERY_WORKER_REVOKE_EXPIRES") else {
-        return app.settings.revoke_expires;
+        return settings.revoke_expires;
     };
     let seconds = text.trim().replace('_', "").parse().ok();
     seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or_else(|| {
         tracing::warn!(
             "Skipped the variable CELERY_WORKER_REVOKE_EXPIRES: {text:?} is not a number of seconds"
         );
-        app.settings.revoke_expires
+        settings.revoke_expires
     })
 }
 

@@ -1,5 +1,6 @@
 //! Sends workflows: for a client, or in the place of a task.
 
+use celeriac_broker::commit::Batch;
 use celeriac_protocol::Signature;
 use celeriac_worker::{Replacement, SendError, canvas};
 
@@ -13,7 +14,8 @@ impl App {
     /// Sends the first tasks of a [`workflow`](crate::workflow), and returns when the broker has confirmed them. Workers
     /// send the others.
     ///
-    /// Returns a [`GroupResult`] if the workflow ends with a group, and an [`AsyncResult`] otherwise.
+    /// Returns a [`GroupResult`] if the workflow ends with a group, and an [`AsyncResult`] otherwise. Its id is that of the
+    /// workflow, by which [`revoke`](Self::revoke) cancels it.
     ///
     /// # Errors
     /// [`SendError::Results`] if it has a chord that the result store cannot count; nothing is sent then. After
@@ -25,17 +27,41 @@ impl App {
     where
         W::Input: CanStart,
     {
-        let (signature, results) = self.prepare_workflow(workflow).await?;
+        let (signature, announcements, results) = self.prepare_workflow(workflow).await?;
         canvas::start(self.producer(), &**self.result_store(), signature).await?;
+        // The workflow runs by now, so an error would make the caller start it twice.
+        if !announcements.is_empty()
+            && let Err(error) = self.transport().write(&announcements).await
+        {
+            tracing::warn!("The status of a workflow stays unknown until its last step is sent: {error}");
+        }
         result_of::<W>(results)
     }
 
-    /// Gives the tasks of a workflow their ids, and prepares the result store for them. Returns the signature to send,
-    /// and the results of the final tasks.
-    pub(crate) async fn prepare_workflow<W: IntoWorkflow>(
+    /// Prepares a workflow for a caller's transaction. Returns its first tasks, the writes to the result store that have to
+    /// commit with them, and the results of the final tasks.
+    #[cfg(feature = "postgres")]
+    pub(crate) async fn open_workflow<W: IntoWorkflow>(
         &self,
         workflow: W,
-    ) -> Result<(Signature, GroupResult<W::Item>), SendError> {
+    ) -> Result<(Vec<(String, crate::Call)>, Batch, GroupResult<W::Item>), SendError> {
+        use celeriac_broker::commit::{Collector, collecting};
+
+        let (signature, mut writes, results) = self.prepare_workflow(workflow).await?;
+        // A store in another database writes at once.
+        let collector = self.shared_database().map(|database| Collector::new(database.into()));
+        let opening = canvas::first_calls(self.producer(), &**self.result_store(), signature);
+        let calls = collecting(collector.clone(), opening).await?;
+        writes.append(&collector.map(|collector| collector.take()).unwrap_or_default());
+        Ok((calls, writes, results))
+    }
+
+    /// Gives the tasks of a workflow their ids, and prepares the result store for them. Returns the signature to send,
+    /// the writes that announce it, and the results of the final tasks.
+    async fn prepare_workflow<W: IntoWorkflow>(
+        &self,
+        workflow: W,
+    ) -> Result<(Signature, Batch, GroupResult<W::Item>), SendError> {
         let plan = workflow.into_workflow().plan?;
         let plan = if W::Ending::IS_SINGLE { plan.with_single_result() } else { plan };
         if plan.has_chord() {
@@ -55,11 +81,16 @@ impl App {
                 store.expect(&step.id).await?;
             }
         }
+        let announcements = self.announcements(&results);
+        let mut signature = canvas::chain(steps);
+        if let Some(id) = group.as_ref().or_else(|| Some(&results.first()?.steps.last()?.id)) {
+            canvas::stamp_workflow(&mut signature, id);
+        }
         let results =
             results.into_iter().filter_map(|lineage| AsyncResult::of(lineage.into(), store.clone()));
         let results = GroupResult::new(group.unwrap_or_default(), results)
             .after(AsyncResult::of(earlier, store.clone()));
-        Ok((canvas::chain(steps), results))
+        Ok((signature, announcements, results))
     }
 }
 

@@ -1,7 +1,10 @@
 //! Tasks that commit with a transaction of tokio-postgres. `cargo xtask neighbours --compile` tests sqlx.
 
+mod cancelling;
 mod kills;
 mod refusals;
 mod routes;
+mod schema;
 mod sending;
 mod support;
+mod test_app;

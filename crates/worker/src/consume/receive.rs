@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
-use celeriac_broker::revocation::REVOKED_HEADER;
+use celeriac_broker::revocation::{REVOKED_HEADER, revoked_workflow};
 use celeriac_protocol::codec::{Compression, DecodeError};
 use celeriac_protocol::{Message, TaskError, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
@@ -72,6 +72,9 @@ impl Receiver {
     /// Decodes a delivery, recognizes repeats, and builds the request. Returns `None` if the message was dealt with
     /// here.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
+        if let Some(id) = revoked_workflow(&delivery.message.headers).filter(|_| self.flags_revoked) {
+            self.consumer.revokes.take_over(&[id.to_owned()]);
+        }
         // The broker's mark of a revoked task is removed, because in a copy of the message it would outlast the revoke.
         let is_flagged = self.flags_revoked && delivery.message.headers.remove(REVOKED_HEADER).is_some();
         self.priorities.check(&self.consumer, &delivery);

@@ -24,5 +24,5 @@ mod step;
 
 pub use self::inbox::topology as kept_revokes_topology;
 pub(crate) use self::keeper::Keeper;
-pub use self::sender::keep_revoke;
+pub use self::sender::{keep_revoke, revoke_note};
 pub(crate) use self::step::{KeepRevokes, ReadAhead};

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use celeriac_broker::lock::lock;
 use celeriac_protocol::codec::{self, Serializer};
+use celeriac_protocol::revoked::{WORKFLOW_REVOKED, WORKFLOW_STAMP};
 use celeriac_protocol::{Revoked, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::time::Instant;
@@ -60,6 +61,8 @@ pub struct Revokes {
 pub enum Revocation {
     Expired,
     Id,
+    /// The id of its workflow was revoked.
+    Workflow,
     /// A stamp that it carries was revoked.
     Stamp {
         header: String,
@@ -72,9 +75,13 @@ impl Revocation {
         matches!(self, Revocation::Expired)
     }
 
-    /// The reason that is stored as its result: `expired` or `revoked`.
+    /// The reason that is stored as its result.
     pub fn state(&self) -> &'static str {
-        if self.is_expired() { "expired" } else { "revoked" }
+        match self {
+            Revocation::Expired => "expired",
+            Revocation::Workflow => WORKFLOW_REVOKED,
+            Revocation::Id | Revocation::Stamp { .. } => "revoked",
+        }
     }
 
     /// Counts and logs the discarded request.
@@ -82,6 +89,7 @@ impl Revocation {
         info.count(if self.is_expired() { TaskState::Expired } else { TaskState::Revoked }, counters);
         let stamp = match self {
             Revocation::Expired | Revocation::Id => String::new(),
+            Revocation::Workflow => " (its workflow is revoked)".to_owned(),
             Revocation::Stamp { header, value } => {
                 format!(" (revoked by header: {{'{header}': {}}})", repr::value(value))
             }
@@ -134,6 +142,10 @@ impl Revokes {
     pub(crate) fn find(&self, info: &RequestInfo) -> Option<Revocation> {
         if !self.any.load(Ordering::Acquire) {
             return None;
+        }
+        let workflow = info.headers.stamps.get(WORKFLOW_STAMP).and_then(Value::as_str);
+        if workflow.is_some_and(|id| self.ids().contains(id)) {
+            return Some(Revocation::Workflow);
         }
         // `stays_revoked` marks a request whose id has expired from the set while the worker held it.
         if self.ids().contains(&info.headers.id) || info.progress.stays_revoked.load(Ordering::Relaxed) {

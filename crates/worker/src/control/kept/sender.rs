@@ -3,7 +3,7 @@
 //! `python/celeriac/kept_revokes.py` does the same.
 
 use celeriac_broker::Error;
-use celeriac_broker::ledger::Leave;
+use celeriac_broker::ledger::{Leave, Note};
 use celeriac_protocol::Message;
 use celeriac_protocol::control::commands::is_kept;
 
@@ -19,10 +19,7 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
     if !is_kept(method) {
         return;
     }
-    // Unless the app has set `celeriac_keep_revokes`, a note is left only if the ledger is in use already, so that it
-    // does not pile up where no worker reads it.
-    let keeps_all = producer.settings().keeps_all_revokes;
-    let when = if keeps_all { Leave::Always } else { Leave::IfRead };
+    let (keeps_all, when) = (producer.settings().keeps_all_revokes, when_to_leave(producer));
     // The broadcast itself reaches the inbox, unless a restart of the broker has removed its binding. Only
     // `celeriac_keep_revokes` guards against that with a direct copy.
     let has_inbox = producer.control_publisher().transport().quirks().speaks_amqp;
@@ -41,6 +38,21 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
         Err(error) => tracing::debug!("cannot keep a revoke: {error}"),
         Ok(()) => {}
     }
+}
+
+/// The ledger and the note of a revoke, for a sender that leaves the note by other means.
+pub fn revoke_note(
+    producer: &Producer,
+    control: &ControlSettings,
+    request: &Message,
+) -> (String, Note, Leave) {
+    (ledger_name(control), notes::note(now(), request), when_to_leave(producer))
+}
+
+/// Unless the app has set `celeriac_keep_revokes`, a note is left only if the ledger is in use already, so that it does not
+/// pile up where no worker reads it.
+fn when_to_leave(producer: &Producer) -> Leave {
+    if producer.settings().keeps_all_revokes { Leave::Always } else { Leave::IfRead }
 }
 
 /// Adds a request with its time to the backlog.

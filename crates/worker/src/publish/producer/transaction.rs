@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use celeriac_broker::commit::Batch;
 use celeriac_broker::transaction::{CallerTransaction, JoinError, Joining};
 use celeriac_protocol::Map;
 use futures_util::future::join_all;
@@ -20,7 +21,7 @@ use crate::task::Failure;
 const MAX_WAIT: Duration = Duration::from_millis(50);
 
 impl Producer {
-    /// Stores all of these calls in the caller's database transaction, or none. Declarations and events happen outside
+    /// Stores all of these calls and writes in the caller's database transaction, or none. Declarations and events happen outside
     /// it.
     ///
     /// # Errors
@@ -29,6 +30,7 @@ impl Producer {
         &self,
         transaction: &mut dyn CallerTransaction,
         calls: Vec<(String, Call)>,
+        writes: &Batch,
     ) -> Result<(), E>
     where
         E: std::error::Error + From<SendError> + From<JoinError> + 'static,
@@ -43,7 +45,7 @@ impl Producer {
         }
         sends::add(); // tells the running tasks that they may have sent a message
         self.declare_soon(&tasks).await;
-        if let Err(error) = self.publish_in(transaction, &tasks).await.map_err(E::from) {
+        if let Err(error) = self.publish_in(transaction, &tasks, writes).await.map_err(E::from) {
             let failure = Failure::from_error(&error);
             spans.iter().for_each(|span| span.record(|span| span.set_failure(&failure)));
             return Err(error);
@@ -87,10 +89,11 @@ impl Producer {
         &self,
         transaction: &mut dyn CallerTransaction,
         tasks: &[Joining],
+        writes: &Batch,
     ) -> Result<(), JoinError> {
         let (mut backoff, mut tries) = (publish_backoff(), 0);
         loop {
-            match self.publisher.transport().publish_in(transaction, tasks).await {
+            match self.publisher.transport().publish_in(transaction, tasks, writes).await {
                 Err(JoinError::Broker(error))
                     if error.is_recoverable() && tries < self.settings.max_retries =>
                 {

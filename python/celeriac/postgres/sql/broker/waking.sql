@@ -63,6 +63,7 @@ BEGIN
     ) AS states (state);
     IF cardinality(woken) > 0 THEN
         CALL @schema@.commit_and_wake(woken);
+        CALL @schema@.settle_revokes();
         -- Each notification leaves a row, which senders have to clean up while no worker runs.
         CALL @schema@.sweep_if_due();
     END IF;
