@@ -42,7 +42,9 @@ class Waiting(SyncBackendMixin):
     def wait_for_pending(
         self, result: Any, *args: Any, callback: Any = None, propagate: bool = True, **options: Any
     ) -> Any:
-        result._maybe_set_cache(self.wait_for(result.id, *args, **options))
+        result._maybe_set_cache(meta := self.wait_for(result.id, *args, **options))
+        if meta["status"] in states.PROPAGATE_STATES and (on_interval := options.get("on_interval")):
+            on_interval()  # as on Redis, this raises the error of a parent that has failed
         return result.maybe_throw(propagate=propagate, callback=callback)
 
     def wait_for(self, task_id: Any, *args: Any, **options: Any) -> Meta:
