@@ -101,9 +101,9 @@ pub struct End {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Committed,
-    /// Its message has had its end, by an earlier attempt or by another run.
+    /// Its message has had its end, by an earlier attempt or an earlier run.
     Repeated,
-    /// Its message is another worker's, or has to return to its queue.
+    /// Its message is another worker's or gone, or has to return to its queue.
     Unowned,
     /// It has the last part of this chord, so it needs the chord's body too.
     Completes(String),

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from celery.app import trace
+from celery.exceptions import Ignore
 from celery.utils.log import worker_logger
 
 from .. import tracebacks, wire
@@ -135,10 +136,12 @@ def trace_job(job: int, name: str, task_id: Any, request: dict[str, Any], *body:
         outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
         if commit and commit.carried:
             return (*outcome, commit.carried)
+        if commit and commit.is_open and commit.rows:  # a replacement, or a retry that stores no state
+            commit.commit()
+    except ending.Dropped:
+        raise Ignore from None  # the messenger has logged it
     finally:
         ending.CURRENT.reset(token)
-        if end.commit and end.commit.is_open and end.commit.rows:  # a replacement, or a retry that stores no state
-            end.commit.commit()
         if end.writes or end.channels:  # writes have failed, or RabbitMQ has yet to confirm messages
             end.finish()
         end.is_over = True  # `ending.current()` no longer returns it

@@ -93,7 +93,8 @@ class Commit:
     def commit(self, is_last: bool = False, has_failed: bool = False) -> None:
         """Waits for the commit, and then runs the errbacks that have waited for it.
 
-        If the server can never take the end, that is dropped. The error then fails the task, unless it has failed.
+        If the server can never take the end, its error fails the task, unless that has failed. It raises `Dropped` if
+        the worker has lost the task.
         """
         try:
             verdict, detail = self.ask(is_last, has_failed)
@@ -102,10 +103,12 @@ class Commit:
                 verdict, detail = self.ask(is_last, has_failed)
         finally:
             errbacks, self.is_open, self.rows, self.parts, self.errbacks = self.errbacks, False, [], {}, []
+        if verdict == "dropped":
+            raise ending.Dropped
         if verdict == "refused" and not has_failed:
             self.is_open = True
             raise EncodeError(detail)  # the tracer fails a task for this error, in each version of Celery
-        for errback in errbacks if verdict != "dropped" else ():
+        for errback in errbacks:
             try:
                 errback()
             except Exception:

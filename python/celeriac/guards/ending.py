@@ -32,6 +32,10 @@ CURRENT: ContextVar[Ending | None] = ContextVar("ending", default=None)
 page: Any = None
 
 
+class Dropped(BaseException):
+    """The worker has lost the task, so its outcome is not stored. This leaves the tracer before the task's hooks."""
+
+
 class Ending:
     """What one run of a task has left to write."""
 

@@ -81,15 +81,16 @@ def guard_end(name: str) -> None:
     """Wraps `Task.retry` or `Task.replace`, so that all its writes belong to the end of the current task."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
+        is_eager = bool(args and args[0].request.is_eager)  # the end is then not that of the worker's task
         try:
-            answer = ending.concluding(original, *args, **kwargs)
+            answer = (ending.calling if is_eager else ending.concluding)(original, *args, **kwargs)
         except Reject as reject:
             # Before 5.7, Celery stores nothing if a retry can never be sent. The bare error fails the task instead.
             end = ending.current()
             if name == "retry" and isinstance(reject.reason, Exception) and end and end.holds() and not versions.IS_5_7:
                 raise reject.reason from None
             raise
-        if (end := ending.current()) and end.commit and end.commit.rows and not end.is_writing:
+        if (end := ending.current()) and end.commit and end.commit.rows and not (end.is_writing or is_eager):
             end.commit.commit()  # with `throw=False`, the task goes on
         return answer
 

@@ -29,6 +29,8 @@ pub(super) struct Head {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub acknowledges: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_doubt: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_be_spoiled: bool,
@@ -88,11 +90,14 @@ impl Ends {
     }
 
     /// The server has refused a poll for its content, and has committed nothing. Its ends are then tried one by one.
-    pub(super) fn isolate(&mut self, Load { mut ends, runs }: Load, error: Error) {
+    /// The writes of runs stay in the load, unless they were all of it.
+    pub(super) fn isolate(&mut self, load: &mut Load, error: Error) {
+        let mut ends = std::mem::take(&mut load.ends);
         if ends.is_empty() {
+            load.runs = Batch::default();
             return tracing::warn!("Cannot record which tasks run: {error}");
         }
-        if let ([_], true) = (&ends[..], runs.is_empty())
+        if let ([_], true) = (&ends[..], load.runs.is_empty())
             && let Some(end) = ends.pop()
         {
             let _ = end.reply.send(Err(error)); // a shutdown has given the end up

@@ -35,6 +35,8 @@ struct PostgresRun {
     /// The database needs no stop, because it has never heard of the start.
     is_withdrawn: AtomicBool,
     has_kept_message: AtomicBool,
+    /// An attempt to commit has had no verdict.
+    is_in_doubt: AtomicBool,
 }
 
 /// Frees a delivery's place in the prefetch count until it is dropped, so that the poll which commits an end also claims
@@ -70,6 +72,7 @@ impl Commits for SessionRuns {
             facts,
             is_withdrawn: AtomicBool::new(false),
             has_kept_message: AtomicBool::new(false),
+            is_in_doubt: AtomicBool::new(false),
         })
     }
 }
@@ -87,11 +90,13 @@ impl Run for PostgresRun {
         }
         let current = self.origin.current();
         let head = self.head(end, current.as_deref().unwrap_or(&self.origin));
+        self.is_in_doubt.store(true, Relaxed);
         let verdict = match current {
             Ok(owner) => self.commit_by_poll(&owner, &head, batch).await?,
             Err(reason) if head.is_held && head.permit.is_none() => return Err(reason),
             Err(_) => self.commit_alone(&head, batch).await?,
         };
+        self.is_in_doubt.store(false, Relaxed);
         self.has_kept_message.fetch_or(end.has_failed && verdict == Verdict::Committed, Relaxed);
         Ok(verdict)
     }
@@ -123,6 +128,7 @@ impl PostgresRun {
             receipt: message.unwrap_or(*id),
             is_held,
             acknowledges: is_held && end.acknowledges,
+            is_in_doubt: self.is_in_doubt.load(Relaxed),
             has_failed: end.has_failed,
             may_be_spoiled: (end.has_failed && met_outage) || (end.may_have_sent && after_failover),
             after_failover,

@@ -21,8 +21,8 @@ async fn what_has_expired_goes_unless_a_task_still_needs_it() {
         SELECT put('{"write": "chord_done", "id": "done"}'), put(address('part') || later(), '{"headers": {"group": "countdown"}}');
         UPDATE celeriac.chord SET expires_at = now() - interval '1 s' WHERE id <> 'open';
 
-        INSERT INTO celeriac.receipt VALUES (1, now() - interval '1 s', false), (2, now() + interval '1 day', false);
-        INSERT INTO celeriac.receipt SELECT id, now() - interval '1 s', true FROM celeriac.message WHERE task_id = 'waits';
+        INSERT INTO celeriac.receipt VALUES (1, now() - interval '2 days', false), (2, now() - interval '1 s', false);
+        INSERT INTO celeriac.receipt SELECT id, now() - interval '2 days', true FROM celeriac.message WHERE task_id = 'waits';
         SELECT start('long', 'alive', false, 200000), start('late', 'dead', false, 100);
         SELECT start('lost', 'dead', true, 100), start('lost-long-ago', 'dead', true, 200000)"#,
     );

@@ -86,7 +86,7 @@ impl Committer {
         let verdict = outbox.insist(write, |_| self.run.commit(end)).await;
         match &verdict {
             Ok(Verdict::Unowned) if !self.is_unowned.swap(true, Relaxed) => tracing::warn!(
-                "Task {} has ended here, but its outcome is dropped: after an outage, its message runs again",
+                "Task {} has ended here, but its outcome is dropped, because this worker has lost its message",
                 self.info.label()
             ),
             Ok(Verdict::Committed | Verdict::Repeated) if self.has_entry => self.info.progress.vouch(),

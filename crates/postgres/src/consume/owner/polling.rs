@@ -148,7 +148,7 @@ impl Owner {
             let reason = match answer {
                 Err(Error::Storage(reason)) => reason,
                 Err(error @ Error::NotAccepted(_)) if !load.is_empty() => {
-                    lock(&self.ends).isolate(std::mem::take(load), error);
+                    lock(&self.ends).isolate(load, error);
                     continue;
                 }
                 answer => return answer,

@@ -7,6 +7,7 @@
 --   is_held            the owner must still hold that message. An early task has none any more.
 --   entry, permit      the limit store has that message, and the permit stands for the owner (`limits/messages.sql`)
 --   acknowledges       the commit deletes it
+--   is_in_doubt        an earlier attempt has had no answer
 --   has_failed
 --   may_be_spoiled     the task has met an outage, and runs again if its message is still there
 --   after_failover     the message may be missing because the server has lost it
@@ -15,10 +16,10 @@
 -- An end that sends messages without deleting its own leaves a *receipt*. That keeps a second end of the message from sending them
 -- again, after a lost answer or a redelivery. The receipt of a failure only stops another failure, since an app can requeue that.
 
--- Why an end cannot be applied, or NULL:
+-- Why an end cannot be applied. If it is NULL, the end has left its receipt, and the caller applies it.
 --
---   unowned            its message is another worker's, or has to return to its queue
---   repeated           its message has had its end
+--   unowned            its message is another worker's or gone, or has to return to its queue
+--   repeated           its message has had its end, by an earlier attempt or an earlier run
 --   completes CHORD    it has the last part of a chord. The worker adds the body and the write chord_done, and comes again.
 CREATE OR REPLACE FUNCTION @schema@.obstacle(_owner bigint, _end jsonb) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -35,9 +36,11 @@ BEGIN
             ELSE (SELECT owner IS NOT DISTINCT FROM _owner FROM @schema@.message WHERE id = (_end -> 'message')::bigint) END,
         (SELECT has_failed <= (_end ? 'has_failed') FROM @schema@.receipt WHERE id = (_end -> 'receipt')::bigint)
     INTO is_mine, has_receipt;
-    IF _end ? 'is_held' AND (NOT is_mine OR is_mine AND _end ? 'may_be_spoiled') THEN
+    IF _end ? 'is_held' AND is_mine IS NULL AND NOT _end ? 'after_failover' THEN
+        RETURN CASE WHEN _end ?& '{acknowledges, is_in_doubt}' THEN 'repeated' ELSE 'unowned' END;
+    ELSIF _end ? 'is_held' AND (NOT is_mine OR is_mine AND _end ? 'may_be_spoiled' AND has_receipt IS NOT TRUE) THEN
         RETURN 'unowned';
-    ELSIF has_receipt OR _end ? 'is_held' AND is_mine IS NULL AND NOT _end ? 'after_failover' THEN
+    ELSIF has_receipt THEN
         RETURN 'repeated';
     ELSIF _end -> 'writes' @> '[{"write": "part"}]' THEN
         FOREACH chord IN ARRAY @schema@.completed_chords(_end -> 'writes') LOOP
@@ -52,6 +55,13 @@ BEGIN
         ) THEN
             RETURN 'repeated';
         END IF;
+    END IF;
+    IF (NOT _end ? 'acknowledges' OR _end ? 'after_failover') AND _end @? '$.writes[*] ? (!exists(@.write))' THEN
+        -- This waits for an earlier attempt that is still under way. The sweep keeps the receipt of a row for as long as that exists.
+        INSERT INTO @schema@.receipt AS old VALUES (
+            (_end -> 'receipt')::bigint, now() + CASE WHEN _end ? 'permit' THEN interval '1 day' ELSE interval '10 min' END, _end ? 'has_failed')
+        ON CONFLICT (id) DO UPDATE SET has_failed = false WHERE old.has_failed > excluded.has_failed;
+        RETURN CASE WHEN NOT FOUND THEN 'repeated' END;
     END IF;
     RETURN NULL;
 END
@@ -86,10 +96,6 @@ BEGIN
             END IF;
             urgent := urgent || applied.urgent;
             results := results || applied.results;
-            IF cardinality(applied.reached) > 0 AND (NOT one ? 'acknowledges' OR one ? 'after_failover') THEN
-                INSERT INTO @schema@.receipt VALUES ((one -> 'receipt')::bigint, now() + interval '1 day', one ? 'has_failed')
-                ON CONFLICT (id) DO UPDATE SET has_failed = excluded.has_failed;
-            END IF;
         END IF;
         IF one ? 'acknowledges' AND coalesce(obstacle, 'repeated') = 'repeated' THEN
             acknowledged := acknowledged || (one -> 'message')::bigint;

@@ -166,7 +166,9 @@ BEGIN
     DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
         SELECT id FROM @schema@.message
         WHERE owner = ANY (ARRAY(SELECT owner FROM @schema@.consumer WHERE queue = _name)) AND queue = _name
-            AND (_with_tasks OR task_id IS NULL)
+            -- A task that runs needs its row to commit its end.
+            AND (task_id IS NULL OR _with_tasks
+                AND (@schema@.is_broadcast(_name) OR NOT EXISTS (SELECT FROM @schema@.run WHERE run.task_id = message.task_id)))
         FOR UPDATE SKIP LOCKED));
     DELETE FROM @schema@.consumer WHERE queue = _name;
     IF @schema@.delete_some_messages(_name, _with_tasks) = 10000 THEN

@@ -54,7 +54,11 @@ BEGIN
     WHERE ctid = ANY (due) AND (SELECT is_done FROM @schema@.chord WHERE id = one.id) IS NOT FALSE;
     UPDATE @schema@.saved_group SET expires_at = later WHERE ctid = ANY (due);
 
-    due := ARRAY(SELECT ctid FROM @schema@.receipt WHERE expires_at <= now() LIMIT 50000 FOR UPDATE SKIP LOCKED);
+    -- After an outage, the workers get time to repeat the ends that have had no answer.
+    due := ARRAY(
+        SELECT ctid FROM @schema@.receipt
+        WHERE expires_at <= (SELECT now() - CASE WHEN swept_at - watched_since >= '1 min' THEN interval '0' ELSE '1 day' END FROM @schema@.last_sweep())
+        LIMIT 50000 FOR UPDATE SKIP LOCKED);
     DELETE FROM @schema@.receipt AS one WHERE ctid = ANY (due) AND (SELECT true FROM @schema@.message WHERE id = one.id) IS NULL;
     UPDATE @schema@.receipt SET expires_at = later WHERE ctid = ANY (due);
 
