@@ -3,7 +3,7 @@
 CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE') THEN
     has_table_privilege(to_regclass('@schema@.message'), 'INSERT')
     AND (SELECT bool_and(has_table_privilege(to_regclass('@schema@.' || name), 'SELECT'))
-        FROM unnest(ARRAY['binding', 'exchange', 'queue', 'revocation']) AS name)
+        FROM unnest(ARRAY['binding', 'exchange', 'queue', 'pending_revoke', 'revocation']) AS name)
     AND (SELECT bool_and(has_function_privilege(to_regproc('@schema@.' || name), 'EXECUTE') IS TRUE)
         FROM unnest(ARRAY[
             'apply_batch', 'destinations', 'enqueue', 'id_key', 'is_revoked', 'new_id', 'route', 'send_in', 'stamp_keys', 'topic_pattern', 'urgency'

@@ -13,6 +13,7 @@
 --   chord_done
 --   start          run, and a run's       details                      `broker/ends.sql` describes a run
 --   stop           run
+--   revoke                                                             `broker/revokes.sql` describes it
 --
 -- The *details* are JSON, or empty to keep the earlier ones. They have the headers task, retries, parent_id, root_id, group, argsrepr
 -- and kwargsrepr, and then worker, args, kwargs and error. Each is optional. A state with the fact "adds_details" keeps the earlier
@@ -84,6 +85,8 @@ BEGIN
         DELETE FROM @schema@.saved_group WHERE id = key;
     WHEN 'chord' THEN
         PERFORM @schema@.write_chord(key, _facts);
+    WHEN 'revoke' THEN
+        INSERT INTO @schema@.pending_revoke VALUES (key, @schema@.new_id(), _facts, _envelope, _body);
     WHEN 'chord_done' THEN
         PERFORM @schema@.close_chord(key, _facts);
     END CASE;
