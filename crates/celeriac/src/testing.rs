@@ -33,8 +33,25 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Real connections
+//!
+//! The paused clock jumps ahead while a task waits for a socket, so a database's pool times out. Such tests keep the real
+//! clock. [`TestApp::run_due`] runs what is due, and [`TestApp::advance`] makes countdowns and retries due without waiting.
+//!
+//! # Transactions
+//!
+//! What `send_in` and `start_in` send is delivered when the transaction commits, and dropped when it or its savepoint is rolled
+//! back. The app asks the server of its broker's URL for that, by a connection of its own. The transaction may be in any
+//! database of that server, and none needs the broker's schema. A role that may not call `lo_create` and `lo_unlink` is
+//! followed without its savepoints.
+//!
+//! If the URL does not lead to the transaction's server, the app cannot learn the end. It then logs a warning, and sends at once.
 
+#[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "nothing sends in a transaction"))]
+pub(crate) mod commits;
 mod destination;
+mod record;
 mod sent;
 mod test_app;
 

@@ -3,13 +3,19 @@
 mod driver;
 mod error;
 
-use celeriac_broker::transaction::unsupported;
-use celeriac_worker::{Call, SendError, canvas};
+use std::sync::Arc;
 
-use self::driver::Joined;
+use celeriac_broker::commit::Batch;
+use celeriac_broker::transaction::unsupported;
+use celeriac_postgres::Outcomes;
+use celeriac_worker::{Call, SendError};
+
+pub(crate) use self::driver::Joined;
 pub use self::driver::Transaction;
 pub use self::error::TransactionError;
 use crate::input::CanStart;
+use crate::testing::Sent;
+use crate::testing::commits::{Commits, Effect};
 use crate::workflow::start::result_of;
 use crate::workflow::{Ending, IntoWorkflow};
 use crate::{App, AsyncResult, TaskCall};
@@ -37,8 +43,8 @@ impl App {
     /// # }
     /// ```
     ///
-    /// If the future is dropped, the transaction may or may not have the task. A [`TestApp`](crate::testing::TestApp) sends it
-    /// at once, so a rollback does not take it back there.
+    /// If the future is dropped, the transaction may or may not have the task. A [`TestApp`](crate::testing::TestApp)
+    /// [follows the transaction](crate::testing#transactions) too.
     ///
     /// # Errors
     /// After [`TransactionError::Statement`], roll back. After any other, the transaction is as it was.
@@ -51,7 +57,7 @@ impl App {
         let mut transaction = Joined(transaction);
         self.ensure_joins(&mut transaction).await?;
         let (id, call, result) = self.prepare_call(call).await?;
-        self.store_in(&mut transaction, vec![(id, call)]).await?;
+        self.store_in(&mut transaction, vec![(id, call)], &Batch::default()).await?;
         Ok(result)
     }
 
@@ -70,15 +76,17 @@ impl App {
     {
         let mut transaction = Joined(transaction);
         self.ensure_joins(&mut transaction).await?;
-        let (signature, results) = self.prepare_workflow(workflow).await?;
-        let calls = canvas::first_calls(self.producer(), &**self.result_store(), signature).await?;
-        self.store_in(&mut transaction, calls).await?;
+        let (calls, writes, results) = self.open_workflow(workflow).await?;
+        self.store_in(&mut transaction, calls, &writes).await?;
         Ok(result_of::<W>(results)?)
     }
 
     /// Checks that the broker can send in a transaction. A `TestApp` checks instead that the transaction is open and
     /// may write.
-    async fn ensure_joins(&self, transaction: &mut Joined<impl Transaction>) -> Result<(), TransactionError> {
+    pub(crate) async fn ensure_joins(
+        &self,
+        transaction: &mut Joined<impl Transaction>,
+    ) -> Result<(), TransactionError> {
         if self.producer().is_for_tests() {
             return Ok(celeriac_postgres::examine_transaction(transaction).await?);
         }
@@ -92,13 +100,45 @@ impl App {
         &self,
         transaction: &mut Joined<impl Transaction>,
         calls: Vec<(String, Call)>,
+        writes: &Batch,
     ) -> Result<(), TransactionError> {
         if !self.producer().is_for_tests() {
-            return self.producer().send_in(transaction, calls).await;
+            return self.producer().send_in(transaction, calls, writes).await;
         }
-        // A test's app has no connection to the database, so it cannot learn how the transaction ends.
+        let (mut sent, mut sends) = (Vec::new(), Vec::new());
         for (id, call) in calls {
-            self.producer().send(id, call).await?;
+            let (message, address, send) = self.producer().postpone_in_test(id, call)?;
+            sent.push((Sent::new(&message, &address, self.producer().now()), address));
+            sends.push(send);
+        }
+        let action = Box::pin(async move {
+            for send in sends {
+                send.await?;
+            }
+            Ok(())
+        });
+        self.at_commit_in_test(transaction, Effect { sent, action }).await
+    }
+
+    /// Has a `TestApp` bring an effect about when the transaction commits.
+    pub(crate) async fn at_commit_in_test(
+        &self,
+        transaction: &mut Joined<impl Transaction>,
+        effect: Effect,
+    ) -> Result<(), TransactionError> {
+        let state = self.registry().state::<Arc<Outcomes>>().zip(self.registry().state::<Arc<Commits>>());
+        let Some((outcomes, commits)) = state else { return Ok(effect.action.await?) };
+        match outcomes.id_of(transaction).await? {
+            Ok(id) => {
+                let outcomes = outcomes.clone();
+                commits.hold(Arc::new(move |ids| outcomes.ended(ids)), id, effect);
+            }
+            Err(reason) => {
+                tracing::warn!(
+                    "The TestApp cannot learn how the transaction ends, so it acts at once: {reason}"
+                );
+                commits.apply(effect).await?;
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! `TestApp`, as the tests of a program use it.
 
+mod clock;
 mod limits;
 mod queues;
 

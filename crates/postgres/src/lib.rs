@@ -16,7 +16,9 @@
 //! | `connection`, `life`, `topology`, `ledger` | the calls of a connection |
 //! | `row`, `outbox` | messages as the schema takes and gives them, and sending them together |
 //! | `transaction` | sending in a caller's transaction, and waking workers after its commit |
+//! | `outcomes` | how the transactions of a program's tests have ended |
 //! | `consume` | sessions, and the owner of what they hold |
+//! | `records` | the view `task`, and the failed tasks that rows keep |
 //! | `admin` | what the commands `postgres migrate` and `check` ask |
 //!
 //! `README.md` has the design of the schema.
@@ -33,6 +35,8 @@ mod ledger;
 mod life;
 mod link;
 mod outbox;
+mod outcomes;
+mod records;
 mod row;
 mod server;
 mod topology;
@@ -40,6 +44,7 @@ mod transaction;
 mod transport;
 
 pub use description::DESCRIPTION;
+pub use outcomes::Outcomes;
 pub use server::serve_here;
-pub use transaction::examine_transaction;
+pub use transaction::{examine_transaction, revoke_write};
 pub use transport::PostgresTransport;

@@ -86,12 +86,12 @@ pub use observe::events::{Dispatcher, Observer};
 pub use observe::spans;
 pub use publish::{Call, CallOptions, Expires, Producer, Router, canvas};
 pub use request::revokes::{Revocation, Revokes};
-pub use request::{Origin, Outcome, Progress, Request, RequestInfo, Settlement, Stage, Start, TaskEntry};
+pub use request::{Committer, Origin, Outcome, Progress, Request, RequestInfo, Settlement, Stage, Start, TaskEntry};
 pub use settings::autoscale::Autoscale;
 pub use settings::producer::ProducerSettings;
 pub use settings::recovery::RecoverySettings;
 pub use settings::{GossipMode, Settings};
-pub use shared::{Cluster, Consumer, Include, Step};
+pub use shared::{Cluster, Consumer, Include, Step, testing};
 pub use task::{
     ArgumentError, CheckpointError, Each, Failure, LoopItem, LoopState, NativeTask, Next, Pages, Rate,
     RateError, Registry, Replaced, RetryOptions, Run, Task, TaskError, TaskOptions,

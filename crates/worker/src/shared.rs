@@ -9,6 +9,7 @@
 //! | `cluster` | the other workers that it knows |
 //! | `limiter` | its permits, and its questions to the limit store |
 //! | `recovery_log` | its access to the log of running tasks |
+//! | `testing` | what a program's test does with its worker |
 
 mod cluster;
 mod consumer;
@@ -17,6 +18,7 @@ pub(crate) mod limiter;
 mod queues;
 pub(crate) mod recovery_log;
 mod step;
+pub mod testing;
 
 pub use self::cluster::Cluster;
 pub(crate) use self::cluster::{ClusterMailbox, ELECTIONS, Election, Membership, random_node};

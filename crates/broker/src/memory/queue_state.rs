@@ -100,6 +100,10 @@ impl QueueState {
         self.ready.remove(&due.1)
     }
 
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Entry> {
+        self.ready.values()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.ready.len()
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex};
 
 use async_trait::async_trait;
+use celeriac_protocol::Message;
 
 use super::broker::Broker;
 use super::connection::MemoryConnection;
@@ -70,10 +71,16 @@ impl MemoryTransport {
 
     /// Whether a queue has messages that wait, or that a consumer has not settled.
     pub fn has_messages(&self, queue: &str) -> bool {
+        self.has_message_where(queue, |_| true)
+    }
+
+    /// Whether one of those messages meets a condition, which must not use the broker.
+    pub fn has_message_where(&self, queue: &str, mut condition: impl FnMut(&Message) -> bool) -> bool {
         let state = self.broker.lock();
-        let mut held = state.sessions.values().flat_map(|session| session.held.values());
-        state.queues.get(queue).is_some_and(|queue| queue.len() > 0)
-            || held.any(|held| &*held.queue == queue && held.unsettled.is_some())
+        let waiting = state.queues.get(queue).into_iter().flat_map(|queue| queue.waiting());
+        let held = state.sessions.values().flat_map(|session| session.held.values());
+        let unsettled = held.filter(|held| &*held.queue == queue).filter_map(|held| held.unsettled.as_ref());
+        waiting.chain(unsettled.map(|(_, entry)| entry)).any(|entry| condition(&entry.message))
     }
 
     /// Closes every connection, as when the broker is lost. Queues and messages stay, and unsettled

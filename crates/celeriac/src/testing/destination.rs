@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use celeriac_broker::{Address, Exchange};
+use celeriac_broker::Exchange;
 
 use crate::App;
 
@@ -10,7 +10,6 @@ use crate::App;
 const BUILT_IN: [&str; 4] = ["celery.accumulate", "celery.chord_unlock", "celery.map", "celery.starmap"];
 
 /// A task, and the exchange and the routing key to which it was sent.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Destination {
     task: String,
     exchange: String,
@@ -18,9 +17,8 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    pub(super) fn new(task: &str, address: &Address) -> Self {
-        let (exchange, key) = (address.exchange.clone(), address.routing_key.clone());
-        Destination { task: task.to_owned(), exchange, key }
+    pub(super) fn new((task, exchange, key): (String, String, String)) -> Self {
+        Destination { task, exchange, key }
     }
 
     /// Returns the text for a test's failure if no worker would get this task of the app. `others` are the queues and

@@ -22,7 +22,7 @@ pub struct Sent {
     pub kwargs: Map,
     /// The queue; `None` if it was sent to an exchange.
     pub queue: Option<String>,
-    /// How long after it was sent it is due, by its countdown or its ETA.
+    /// How long after it was sent it is due, by its countdown or its ETA. On the real clock, that is a moment less.
     pub countdown: Option<Duration>,
     /// The priority.
     pub priority: Option<u8>,
@@ -35,7 +35,7 @@ pub struct Sent {
 }
 
 impl Sent {
-    pub(super) fn new(message: &TaskMessage, address: &Address, now: DateTime<Utc>) -> Self {
+    pub(crate) fn new(message: &TaskMessage, address: &Address, now: DateTime<Utc>) -> Self {
         let TaskMessage { headers, properties, body } = message;
         let Body { args, kwargs, .. } = decode(body).unwrap_or_default();
         Sent {

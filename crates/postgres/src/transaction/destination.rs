@@ -10,7 +10,8 @@ use crate::link::{Link, Target, column};
 
 /// The server's start time as a text that no setting changes. It tells a server from its clones, which share its system
 /// identifier.
-const STARTED: &str = "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')";
+pub(crate) const STARTED: &str =
+    "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')";
 
 /// One database of one running server.
 #[derive(Debug, Clone, PartialEq, Deserialize)]

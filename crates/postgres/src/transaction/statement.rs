@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 const FORM: &str = "::text AS answer WHERE $1::text IS NOT NULL AND $2::bytea IS NOT NULL";
 
 /// Evaluates an expression that gives JSON, in which `$1` is the text and `$2` the bytes.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(crate) async fn ask<T: DeserializeOwned>(
     transaction: &mut dyn CallerTransaction,
     expression: &str,
     text: &str,

@@ -1,6 +1,7 @@
 //! The producer: it turns calls into messages, and publishes them. Clients, schedulers and workers all send by it.
 
 mod deliver;
+mod failed;
 mod message;
 mod transaction;
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 use celeriac_broker::{Address, Error, PublisherConnection, QueueKind, Topology, Transport};
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
 use chrono::{DateTime, Utc};
+use futures_util::future::BoxFuture;
 
 use super::call::{Call, CallOptions};
 use super::delay::Delays;
@@ -35,6 +37,9 @@ pub struct Producer {
     /// Set for a Rust program. A Python app gets no warning that Celery does not give.
     ignored_priorities: Option<IgnoredPriorities>,
 }
+
+/// A send that happens when it is awaited.
+type Sending = BoxFuture<'static, Result<(), SendError>>;
 
 #[derive(PartialEq)]
 enum Sender {
@@ -94,7 +99,7 @@ impl Producer {
     #[must_use]
     pub fn for_tests(
         mut self,
-        record: impl Fn(&TaskMessage, &Address, DateTime<Utc>) + Send + Sync + 'static,
+        record: impl Fn(&TaskMessage, &Address, DateTime<Utc>) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         self.testing = Some(Testing::new(Box::new(record)));
         self
@@ -107,6 +112,28 @@ impl Producer {
     /// In a test, keeps revoked ids for workers that have not started. Returns all of them.
     pub fn revoked_in_test(&self, more: &[String]) -> Vec<String> {
         self.testing.as_ref().map(|testing| testing.revoke(more)).unwrap_or_default()
+    }
+
+    /// In a test, moves [`now`](Self::now) ahead.
+    pub(crate) fn skip_in_test(&self, time: Duration) {
+        self.testing.iter().for_each(|testing| testing.skip(time));
+    }
+
+    /// Makes the message of a call that a test's app holds until a commit. Returns the message, its address, and what to
+    /// await to send it. That does not pass it to `record`.
+    ///
+    /// # Errors
+    /// [`SendError::Encode`].
+    pub fn postpone_in_test(
+        self: &Arc<Self>,
+        id: String,
+        call: Call,
+    ) -> Result<(TaskMessage, Address, Sending), SendError> {
+        let (task, route) = self.message(id, call, Sender::Caller)?;
+        let (producer, copy, address) = (self.clone(), task.clone(), route.address.clone());
+        let send =
+            async move { producer.deliver_unrecorded(producer.settings.max_retries, route, task).await };
+        Ok((copy, address, Box::pin(send)))
     }
 
     /// The time by which ETAs and expiry times are set and checked.

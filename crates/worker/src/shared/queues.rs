@@ -53,6 +53,8 @@ pub(crate) enum Change {
     CancelQueue(String),
     /// Another number of tasks can run at once, or be prefetched.
     Concurrency,
+    /// A test has moved the clock.
+    Clock,
     /// The rate limit of this task has changed.
     RateLimit(String),
 }

@@ -187,6 +187,10 @@ impl Registry {
         self.environment.state.insert(state);
     }
 
+    pub fn state<T: 'static>(&self) -> Option<&T> {
+        self.environment.state.get()
+    }
+
     pub fn has_state(&self, state: StateType) -> bool {
         self.environment.state.contains(state)
     }

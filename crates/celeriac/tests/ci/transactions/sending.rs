@@ -3,7 +3,6 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use celeriac::extract::State;
-use celeriac::testing::TestApp;
 use celeriac::workflow::{chain, chord, group};
 use celeriac::{App, Queue, Task, TaskError, Transaction};
 use celeriac_testkit::{PgBouncer, TempDir};
@@ -181,24 +180,6 @@ async fn a_cancelled_call_leaves_all_of_its_tasks_or_none() {
         }
         assert_eq!(database.sql("SELECT count(*) FROM celeriac.message"), rows);
     }
-}
-
-#[tokio::test]
-async fn a_test_app_sees_and_runs_the_tasks_without_a_schema() {
-    let database = Database::new();
-    let app = TestApp::new(database.builder()).unwrap().with_worker_for(["mail"]);
-    let mut client = database.client().await;
-    let tx = client.transaction().await.unwrap();
-    let summed = app.start_in(&tx, chord([add::new(1, 1), add::new(2, 2)], total::s())).await.unwrap();
-    tx.commit().await.unwrap();
-    let tx = client.transaction().await.unwrap();
-    let result = app.send_in(&tx, add::new(3, 4).queue("mail")).await.unwrap();
-    tx.rollback().await.unwrap();
-
-    assert_eq!(app.assert_sent(add::new(3, 4)).queue.as_deref(), Some("mail"));
-    soon(app.run_until_idle()).await;
-    assert_eq!((summed.get().await, result.get().await), (Ok(6), Ok(7)));
-    assert_eq!(database.sql("SELECT to_regnamespace('celeriac')"), "");
 }
 
 #[test]

@@ -135,8 +135,8 @@ impl DeliveryLoop {
                 tracing::debug!("Canceled queue {queue}");
                 self.unsubscribed(&queue);
             }
-            // The loop reads the number of slots anew after every event.
-            Change::Concurrency => {}
+            // The loop reads the number of slots and the clock anew after every event.
+            Change::Concurrency | Change::Clock => {}
             Change::RateLimit(name) => {
                 let rate = self.consumer.tasks.get(&name).and_then(|task| task.rate());
                 self.dispatcher.handle(Input::RateChanged(name, rate));

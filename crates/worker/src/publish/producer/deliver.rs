@@ -22,11 +22,20 @@ impl Producer {
         &self,
         max_retries: u32,
         route: Route,
-        mut task: TaskMessage,
+        task: TaskMessage,
     ) -> Result<(), SendError> {
         if let Some(testing) = &self.testing {
-            testing.record(&task, &route.address);
+            testing.record(&task, &route.address).await;
         }
+        self.deliver_unrecorded(max_retries, route, task).await
+    }
+
+    pub(super) async fn deliver_unrecorded(
+        &self,
+        max_retries: u32,
+        route: Route,
+        mut task: TaskMessage,
+    ) -> Result<(), SendError> {
         let event = self.sent_event(&task, &route.address);
         let span = OptionalSpan::sending(&mut task, &route.address);
         let published = self.publish(&route, task.into_message(), max_retries).await;
