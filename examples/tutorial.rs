@@ -1,109 +1,93 @@
 //! The service of `docs/guides/tutorial-rust.md`. `python3 -m xtask.docs --write` copies it from there.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Result, ensure};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router, extract};
 use celeriac::extract::State;
-use celeriac::worker::{Health, Probe};
 use celeriac::workflow::chord;
-use celeriac::{App, AppBuilder, AsyncResult, ResultError, SendError, Shutdown};
+use celeriac::{App, AppBuilder, AsyncResult, ResultError, Shutdown, TaskStatus};
+use sqlx::PgPool;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The folder with the texts.
-#[derive(Clone)]
-struct Library(PathBuf);
+const TABLES: &str = "
+    CREATE TABLE IF NOT EXISTS texts (name text PRIMARY KEY, body text NOT NULL);
+    CREATE TABLE IF NOT EXISTS reports (title text PRIMARY KEY, task text NOT NULL)";
 
-#[celeriac::task(acks_late, autoretry_for = (std::io::Error,), default_retry_delay = 2, max_retries = 30)]
-async fn count(State(library): State<Library>, name: String) -> anyhow::Result<usize> {
-    ensure!(!name.contains('/'), "{name} is not a file name");
-    let path = library.0.join(&name);
-    let bytes = tokio::fs::read(path).await.with_context(|| format!("cannot read {name}"))?;
-    let text = String::from_utf8(bytes).with_context(|| format!("{name} is not text"))?;
-    Ok(text.split_whitespace().count())
+#[celeriac::task(autoretry_for = (sqlx::Error,), retry_backoff = 2, retry_jitter = false, max_retries = 10)]
+async fn count(State(pool): State<PgPool>, name: String) -> Result<usize> {
+    let body: String =
+        sqlx::query_scalar("SELECT body FROM texts WHERE name = $1").bind(&name).fetch_one(&pool).await?;
+    ensure!(!body.is_empty(), "{name} is empty");
+    Ok(body.split_whitespace().count())
 }
 
-#[celeriac::task(acks_late)]
+#[celeriac::task]
 async fn total(counts: Vec<usize>) -> usize {
     counts.iter().sum()
 }
 
-fn tasks(library: Library) -> AppBuilder {
-    App::builder("wordcount").state(library).task(count).task(total)
+async fn set_up(pool: &PgPool) -> Result<AppBuilder> {
+    sqlx::raw_sql(TABLES).execute(pool).await?;
+    let builder = App::builder("wordcount").postgres(std::env::var("DATABASE_URL")?);
+    Ok(builder.state(pool.clone()).task(count).task(total))
 }
 
-async fn start_report(app: &App, names: Vec<String>) -> Result<AsyncResult<usize>, SendError> {
-    app.start(chord(names.into_iter().map(count::new), total::s())).await
+async fn start(app: &App, pool: &PgPool, title: &str, names: &[String]) -> Result<AsyncResult<usize>> {
+    let mut tx = pool.begin().await?;
+    let workflow = chord(names.iter().cloned().map(count::new), total::s());
+    let report = app.start_in(celeriac::sqlx!(&mut tx), workflow).await?;
+    let insert = sqlx::query("INSERT INTO reports VALUES ($1, $2)");
+    insert.bind(title).bind(report.id()).execute(&mut *tx).await?;
+    tx.commit().await?;
+    Ok(report)
 }
 
+type Shared = extract::State<(App, PgPool)>;
 type Reply = (StatusCode, String);
 
-async fn create(app: extract::State<App>, Json(names): Json<Vec<String>>) -> Reply {
-    match start_report(&app, names).await {
+async fn create(shared: Shared, title: extract::Path<String>, names: Json<Vec<String>>) -> Reply {
+    let (app, pool) = &*shared;
+    match start(app, pool, &title, &names).await {
         Ok(report) => (StatusCode::ACCEPTED, format!("{}\n", report.id())),
-        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
     }
 }
 
-async fn show(app: extract::State<App>, extract::Path(id): extract::Path<String>) -> Reply {
-    match app.result::<usize>(id).get_timeout(Duration::from_secs(5)).await {
+async fn show(extract::State((app, _)): Shared, extract::Path(id): extract::Path<String>) -> Reply {
+    let result = app.result::<usize>(id);
+    if result.status().await == Ok(TaskStatus::Unknown) {
+        return (StatusCode::NOT_FOUND, "no such task\n".to_owned());
+    }
+    match result.get_timeout(Duration::from_secs(10)).await {
         Ok(words) => (StatusCode::OK, format!("{words} words\n")),
         Err(ResultError::Timeout) => (StatusCode::ACCEPTED, "not ready\n".to_owned()),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
     }
 }
 
-async fn ready(health: extract::State<Health>) -> Reply {
-    match health.check(Probe::Ready) {
-        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-    }
-}
-
-async fn metrics(health: extract::State<Health>) -> String {
-    health.metrics().await
-}
-
-fn routes(app: App, health: Health) -> Router {
-    Router::new()
-        .route("/reports", post(create))
-        .route("/reports/{id}", get(show))
-        .with_state(app)
-        .route("/health", get(ready))
-        .route("/metrics", get(metrics))
-        .with_state(health)
-}
-
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
+async fn main() -> Result<()> {
     tracing_subscriber::fmt::init();
-
-    let library = Library("texts".into());
-    let app = tasks(library)
-        .broker("sqlite:queue.db")
-        .result_backend("sqlite:results.db")
-        .config(|config| config.worker_send_task_events = true)
-        .config(|config| config.celeriac_keep_failed = true)
-        .build()?;
+    let pool = PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
+    let app = set_up(&pool).await?.config(|config| config.worker_send_task_events = true).build()?;
     let worker = app.worker();
 
-    let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let stop = async {
         tokio::select! {
-            _ = interrupt.recv() => {}
+            _ = tokio::signal::ctrl_c() => {}
             _ = terminate.recv() => {}
         }
     };
 
+    let routes = Router::new().route("/reports/{title}", post(create)).route("/tasks/{id}", get(show));
     let address = std::env::var("ADDRESS").unwrap_or("127.0.0.1:3000".to_owned());
-    let listener = tokio::net::TcpListener::bind(&address).await?;
-    tracing::info!("listening on {address}");
+    let listener = tokio::net::TcpListener::bind(address).await?;
     let shutdown = worker.shutdown_handle().reached(Shutdown::Warm);
-    let server = axum::serve(listener, routes(app, worker.health())).with_graceful_shutdown(shutdown);
+    let server = axum::serve(listener, routes.with_state((app, pool))).with_graceful_shutdown(shutdown);
 
     let (worked, served) = tokio::join!(worker.run_until(stop), server);
     worked?;
@@ -118,33 +102,25 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_report_waits_for_a_late_file() -> anyhow::Result<()> {
-        let folder = tempfile::tempdir()?;
-        let app = TestApp::new(tasks(Library(folder.path().into())))?;
-        app.start_worker().await;
+    #[sqlx::test]
+    async fn a_report_waits_for_a_late_text(pool: PgPool) -> Result<()> {
+        let app = TestApp::new(set_up(&pool).await?)?;
+        let report = start(&app, &pool, "first", &["late".to_owned()]).await?;
+        app.advance(Duration::from_secs(62)).await;
+        assert_eq!(app.sent().last().map(|call| call.retries), Some(6));
 
-        let report = start_report(&app, vec!["late.txt".to_owned()]).await?;
-        tokio::time::sleep(Duration::from_secs(45)).await;
-        assert!(!report.ready().await?);
-
-        std::fs::write(folder.path().join("late.txt"), "here at last")?;
+        sqlx::query("INSERT INTO texts VALUES ('late', 'here at last')").execute(&pool).await?;
+        app.advance(Duration::from_secs(64)).await;
         assert_eq!(report.get().await?, 3);
-        app.assert_sent(count::new("late.txt".to_owned()));
         Ok(())
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_binary_file_is_not_retried() -> anyhow::Result<()> {
-        let folder = tempfile::tempdir()?;
-        std::fs::write(folder.path().join("cat.jpg"), [0xff, 0xd8])?;
-        let app = TestApp::new(tasks(Library(folder.path().into())))?;
-
-        let result = app.send(count::new("cat.jpg".to_owned())).await?;
-        app.run_until_idle().await;
-
-        assert!(result.get().await.is_err_and(|error| error.to_string().contains("cat.jpg is not text")));
-        assert_eq!(app.sent().len(), 1);
+    #[sqlx::test]
+    async fn a_duplicate_title_sends_nothing(pool: PgPool) -> Result<()> {
+        let app = TestApp::new(set_up(&pool).await?)?;
+        start(&app, &pool, "first", &["a".to_owned()]).await?;
+        assert!(start(&app, &pool, "first", &["b".to_owned()]).await.is_err());
+        assert_eq!(app.sent(), [app.assert_sent(count::new("a".to_owned()))]);
         Ok(())
     }
 }

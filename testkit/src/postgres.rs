@@ -133,6 +133,13 @@ impl Postgres {
         url(self.port, database)
     }
 
+    /// The variables by which libpq finds it and logs in.
+    pub fn variables(&self) -> [(&'static str, String); 4] {
+        let port = self.port.to_string();
+        [("PGHOST", "127.0.0.1"), ("PGPORT", &port), ("PGUSER", USER), ("PGPASSWORD", PASSWORD)]
+            .map(|(name, value)| (name, value.to_owned()))
+    }
+
     /// Creates an empty database, and returns its name.
     ///
     /// # Panics

@@ -1,4 +1,4 @@
-"""The Rust tutorial and its copy among the examples, which cargo compiles, lints and tests."""
+"""The Rust tutorial and its copy among the examples. The workspace does not build that, because it needs sqlx."""
 
 from __future__ import annotations
 

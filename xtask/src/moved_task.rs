@@ -22,7 +22,7 @@ pub fn follow() -> Result<()> {
     let (_, commands) =
         blocks(&page).find(|(_, text)| text.contains(GIT_URL)).context("the page adds no crate")?;
     fs::copy(root.join("examples/catalog/main.rs"), folder.path().join("main.rs"))?;
-    let mut reader = Reader { folder: folder.path().to_owned(), address: String::new(), prebuilt: None };
+    let mut reader = Reader::new(folder.path());
     reader.run(commands)?;
     let program = [("MOVED_PROGRAM", root.join("target/tutorial/release/similar"))];
     ensure!(

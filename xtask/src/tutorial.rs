@@ -1,7 +1,8 @@
 //! Follows `docs/guides/tutorial-rust.md` as a reader does, in a temporary folder.
 //!
 //! The `rust` blocks of the page are `src/main.rs`. Its `sh` blocks run in their order, and a `text` block is the output
-//! of the block before it. Only the git URL and the ports are replaced, and ids and times may differ.
+//! of the block before it. Only the git URL and the ports are replaced, and ids and times may differ. libpq's variables
+//! lead to a PostgreSQL of the testkit.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::{Process, Signal, TempDir, eventually, free_port, workspace_root};
+use celeriac_testkit::{Postgres, Process, Signal, TempDir, eventually, free_port, workspace_root};
 
 use crate::cargo::output;
 use crate::setup::need;
@@ -22,13 +23,13 @@ const ADDRESS: &str = "127.0.0.1:3000";
 /// The block that starts the service.
 const START: &str = "cargo run\n";
 /// The block that lists a failed task, which the worker keeps a moment after it has stored the result.
-const LIST: &str = "celeriac -b sqlite:queue.db failed list\n";
+const LIST: &str = "celeriac -b postgresql:///wordcount failed list\n";
 /// How long the service may take to start, with a cold build.
 const BUILD_TIME: Duration = Duration::from_secs(30 * 60);
 const STOP_TIME: Duration = Duration::from_secs(30);
 
-/// Follows the page with the last commit of this checkout. With `--prebuilt` it skips the page's cargo commands, and
-/// sends the requests to the example `tutorial` of the workspace.
+/// Follows the page with the last commit of this checkout. With `--prebuilt` the program depends on the working
+/// tree, and the command `celeriac` is that of the tests.
 ///
 /// # Errors
 /// When a command fails, an answer differs from the page, or the service does not stop gracefully.
@@ -37,27 +38,26 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
         [] => None,
         ["--prebuilt"] => {
             build()?;
-            Some(env::current_exe()?.with_file_name("examples/tutorial"))
+            env::current_exe()?.parent().map(Path::to_owned)
         }
         _ => bail!("usage: cargo xtask tutorial [--prebuilt | --move]"),
     };
-    need(&[("curl", "curl")])?;
+    need(&[("curl", "curl"), ("postgresql", "pg_ctlcluster")])?;
     let page = fs::read_to_string(workspace_root().join(PAGE)).context(PAGE)?;
     let blocks = blocks(&page);
-    let temporary = TempDir::new();
-    let address = format!("127.0.0.1:{}", free_port());
-    let mut reader = Reader { folder: temporary.path().to_owned(), address, prebuilt };
+    let (temporary, server) = (TempDir::new(), Postgres::start());
+    let variables = server.variables().map(|(name, value)| (name.to_owned(), value)).into();
+    let mut reader = Reader { prebuilt, variables, ..Reader::new(temporary.path()) };
 
     let (mut program, mut printed, mut service) = (String::new(), String::new(), None);
     for (language, text) in blocks {
         match language {
-            "rust" if reader.prebuilt.is_some() => {}
             "rust" => {
                 program.push_str(text);
                 fs::write(reader.folder.join("src/main.rs"), &program).context("src/main.rs")?;
             }
             "sh" if text == START => service = Some(reader.start()),
-            "sh" if text.starts_with("cargo ") && reader.prebuilt.is_some() => {}
+            "sh" if text.starts_with("cargo install ") && reader.prebuilt.is_some() => {}
             "sh" if text.ends_with(" monitor\n") => reader.look_at_monitor(text)?,
             "sh" if text == LIST => {
                 let list = || reader.run(text).ok().filter(|list| !list.starts_with("No failed tasks"));
@@ -73,10 +73,7 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
             _ => bail!("{PAGE} has a block in the unknown language {language:?}"),
         }
     }
-    ensure!(
-        reader.prebuilt.is_some() || printed.contains("test result: ok"),
-        "{PAGE} does not end with its tests"
-    );
+    ensure!(printed.contains("test result: ok"), "{PAGE} does not end with its tests");
 
     let service = service.with_context(|| format!("{PAGE} does not start the service"))?;
     stop(&service, Signal::INT)?;
@@ -91,16 +88,30 @@ pub fn tutorial(args: &[&str]) -> Result<()> {
 
 /// The reader's terminal.
 pub struct Reader {
-    pub folder: PathBuf,
-    pub address: String,
-    pub prebuilt: Option<PathBuf>,
+    folder: PathBuf,
+    address: String,
+    variables: Vec<(String, String)>,
+    /// The folder of the tests' command `celeriac`, if that and the working tree stand for the last commit.
+    prebuilt: Option<PathBuf>,
 }
 
 impl Reader {
-    /// Runs a block, and returns what it prints. Later blocks run in the folder that it changes to.
+    pub fn new(folder: &Path) -> Self {
+        let address = format!("127.0.0.1:{}", free_port());
+        Reader { folder: folder.to_owned(), address, variables: Vec::new(), prebuilt: None }
+    }
+
+    /// Runs a block, and returns what it prints. Later blocks have the folder that it changes to, and its exports.
     pub fn run(&mut self, block: &str) -> Result<String> {
-        let url = format!("'file://{}'", workspace_root().display());
-        let script = block.replace(GIT_URL, &url).replace(ADDRESS, &self.address);
+        let root = workspace_root();
+        let script = match self.prebuilt {
+            Some(_) => {
+                let path = format!("--path '{}'", root.join("crates/celeriac").display());
+                block.replace(&format!("--git {GIT_URL}"), &path)
+            }
+            None => block.replace(GIT_URL, &format!("'file://{}'", root.display())),
+        };
+        let script = script.replace(ADDRESS, &self.address);
         // Optimizing the command would take longer than all the rest.
         let script = script.replace("cargo install ", "cargo install --debug ");
         eprint!("{script}");
@@ -109,16 +120,15 @@ impl Reader {
         if let Some(folder) = block.lines().find_map(|line| line.strip_prefix("cd ")) {
             self.folder.push(folder);
         }
+        let exports = block.lines().filter_map(|line| line.strip_prefix("export ")?.split_once('='));
+        self.variables.extend(exports.map(|(name, value)| (name.to_owned(), value.to_owned())));
         Ok(printed)
     }
 
     /// Starts the service, and waits until its worker is ready.
     fn start(&self) -> Process {
         eprint!("{START}");
-        let service = match &self.prebuilt {
-            Some(program) => Process::start(self.shell("exec \"$0\"").arg(program)),
-            None => Process::start(&self.shell(&format!("exec {START}"))),
-        };
+        let service = Process::start(&self.shell(&format!("exec {START}")));
         service.wait_for_line(" ready.", BUILD_TIME);
         service
     }
@@ -130,9 +140,7 @@ impl Reader {
         let line = monitor.wait_for_line("The monitor is at ", STOP_TIME);
         let url = line.split_whitespace().last().unwrap_or_default().replace("/?", "/api/tasks?");
         let address = &self.address;
-        let script = format!(
-            "curl -s {address}/reports -H 'content-type: application/json' -d '[\"a.txt\"]'; curl -s '{url}'"
-        );
+        let script = format!("curl -s {address}/reports/$$ --json '[\"a\"]'; curl -s '{url}'");
         let tasks = || output(&mut self.shell(&script)).ok().filter(|tasks| tasks.contains("SUCCESS"));
         eventually(STOP_TIME, "a task in the monitor", tasks);
         monitor.signal(Signal::INT);
@@ -144,11 +152,12 @@ impl Reader {
         let mut shell = Command::new("bash");
         shell.args(["-euo", "pipefail", "-c", script]).current_dir(&self.folder);
         // The dependencies are compiled once for all runs.
-        let target = workspace_root().join("target/tutorial");
+        let target = if self.prebuilt.is_some() { "target/neighbours" } else { "target/tutorial" };
+        let target = workspace_root().join(target);
+        shell.env("CARGO_PROFILE_DEV_DEBUG", "false").envs(self.variables.iter().cloned());
         shell.env("CARGO_TARGET_DIR", &target).env("CARGO_INSTALL_ROOT", &target);
         // The folder of the command `celeriac`.
-        let built = self.prebuilt.as_deref().and_then(|example| example.ancestors().nth(2));
-        let installed = built.map_or_else(|| target.join("bin"), Path::to_owned);
+        let installed = self.prebuilt.clone().unwrap_or_else(|| target.join("bin"));
         shell.env("PATH", format!("{}:{}", installed.display(), env::var("PATH").unwrap_or_default()));
         shell.env("ADDRESS", &self.address).env("no_proxy", "127.0.0.1").env("RUST_LOG", "info");
         shell
@@ -160,17 +169,17 @@ fn stop(service: &Process, signal: Signal) -> Result<()> {
     let status = service.wait(STOP_TIME);
     let is_graceful = status.success() && service.stdout().ends_with("stopped\n");
     ensure!(is_graceful, "no graceful shutdown after {signal:?}: {status}\n{}", service.log());
-    ensure!(!service.stderr().contains("warning"), "the program has warnings\n{}", service.stderr());
+    // Cargo also shows the warnings of a dependency that it has by a path.
+    let has_warnings = service.stderr().contains("warning: `wordcount`");
+    ensure!(!has_warnings, "the program has warnings\n{}", service.stderr());
     Ok(())
 }
 
-/// The words of an output, without its ids and times. The example's tasks get the names that the reader's have.
-fn masked(text: &str) -> Vec<String> {
+/// The words of an output, without its ids and times.
+fn masked(text: &str) -> Vec<&str> {
     let differs =
         |word: &str| word.len() >= 20 && word.chars().all(|c| c.is_ascii_hexdigit() || "-:TZ".contains(c));
-    let mask =
-        |word: &str| if differs(word) { "*".to_owned() } else { word.replace("tutorial.", "wordcount.") };
-    text.split_whitespace().map(mask).collect()
+    text.split_whitespace().map(|word| if differs(word) { "*" } else { word }).collect()
 }
 
 /// The language and the text of each fenced block.

@@ -1,4 +1,4 @@
-//! The programs in `examples/` print what they promise.
+//! The programs in `examples/` print what they promise. `cargo xtask tutorial` runs the tutorial's, which needs sqlx.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,11 +6,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use celeriac_testkit::{Process, Signal, eventually, example_bin};
-
-/// The tests of the tutorial run here, which saves linking a test program for them.
-#[path = "../../../../examples/tutorial.rs"]
-#[allow(dead_code, reason = "its tests do not call `main`")]
-mod tutorial;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
