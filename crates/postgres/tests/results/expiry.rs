@@ -50,6 +50,27 @@ async fn what_has_expired_goes_unless_a_task_still_needs_it() {
 }
 
 #[tokio::test]
+async fn a_sweep_deletes_about_20_mb_of_each_kind_and_at_least_one_row() {
+    let database = store().await;
+    database.sql(
+        "ALTER TABLE celeriac.result ALTER meta SET STORAGE EXTERNAL;
+        ALTER TABLE celeriac.saved_group ALTER meta SET STORAGE EXTERNAL;
+        ALTER TABLE celeriac.chord_part ALTER meta SET STORAGE EXTERNAL;
+        INSERT INTO celeriac.result (id, stored_at, expires_at, details, meta)
+        VALUES ('large', now(), '-infinity', '', repeat('x', 21000000)::bytea), ('small', now(), 'epoch', '', '');
+        INSERT INTO celeriac.saved_group SELECT n, 'epoch', repeat('x', 7000000)::bytea FROM generate_series(1, 4) AS n;
+        INSERT INTO celeriac.chord (id, expires_at) VALUES ('large', 'epoch');
+        INSERT INTO celeriac.chord_part SELECT 'large', id, 0, meta FROM celeriac.saved_group",
+    );
+    let counts = ["result", "saved_group", "chord_part", "chord WHERE is_done"]
+        .map(|rows| format!("(SELECT count(*) FROM celeriac.{rows})"));
+    for (is_behind, left) in [("t", "1|1|1|1"), ("f", "0|0|0|0")] {
+        assert_eq!(database.sql(SWEEP), is_behind);
+        assert_eq!(database.sql(&format!("SELECT {}", counts.join(", "))), left);
+    }
+}
+
+#[tokio::test]
 async fn a_sweep_reads_none_of_10_000_open_chords() {
     let database = store().await;
     database.sql(

@@ -61,8 +61,10 @@ END
 $$;
 
 -- Deletes a bounded amount of what has expired. Behind an old snapshot that gets slow, so it has a twentieth of the time.
-CREATE OR REPLACE FUNCTION @schema@.delete_expired() RETURNS void LANGUAGE plpgsql AS $$
+-- That is too little for many results. So it takes no rest while it is quick but behind with them, and returns whether that is so.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+    goes_on boolean;
     moment timestamptz := clock_timestamp();
     last @schema@.sweep := @schema@.last_sweep();
     ended text;
@@ -70,7 +72,7 @@ BEGIN
     IF NOT pg_try_advisory_xact_lock('@schema@.sweep'::regclass::oid::integer, 1)
         OR @schema@.is_recent(last.cleaned_at, least(20 * last.cleaning_took, '30 s'))
     THEN
-        RETURN;
+        RETURN false;
     END IF;
     DELETE FROM @schema@.transient_message WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM @schema@.transient_message WHERE expires_at <= moment LIMIT 50000 FOR UPDATE SKIP LOCKED));
@@ -95,9 +97,11 @@ BEGIN
         DELETE FROM @schema@.ledger_row WHERE ledger = ended;
         DELETE FROM @schema@.ledger WHERE name = ended;
     END LOOP;
-    PERFORM @schema@.delete_expired_results();
-    UPDATE @schema@.sweep SET cleaned_at = moment, cleaning_took = clock_timestamp() - moment
+    goes_on := @schema@.delete_expired_results();
+    goes_on := goes_on AND clock_timestamp() - moment < interval '1 s';
+    UPDATE @schema@.sweep SET cleaned_at = moment, cleaning_took = CASE WHEN goes_on THEN '0' ELSE clock_timestamp() - moment END
     WHERE swept_at = (SELECT (@schema@.last_sweep()).swept_at);
+    RETURN goes_on;
 END
 $$;
 
@@ -109,6 +113,7 @@ DECLARE
     silent bigint;
     ended text;
     queues text[];
+    is_behind boolean;
     ignored text := set_config('lock_timeout', '0', true);
     -- With a variable as its argument, is_recent is inlined. Otherwise each send and poll would plan it.
     swept timestamptz := (@schema@.last_sweep()).swept_at;
@@ -124,7 +129,7 @@ BEGIN
     CALL @schema@.next_transaction(false);
     PERFORM @schema@.index_tasks();
     CALL @schema@.next_transaction(false);
-    PERFORM @schema@.delete_expired();
+    is_behind := @schema@.delete_expired();
     CALL @schema@.settle_revokes();
     FOREACH silent IN ARRAY ARRAY(
         SELECT id FROM @schema@.owner AS one
@@ -145,6 +150,10 @@ BEGIN
             PERFORM @schema@.drop_queue(ended, @schema@.is_broadcast(ended));
         END IF;
         EXIT WHEN clock_timestamp() > deadline;
+    END LOOP;
+    WHILE is_behind AND clock_timestamp() < deadline LOOP
+        CALL @schema@.next_transaction(false);
+        is_behind := @schema@.delete_expired();
     END LOOP;
     COMMIT;
 END

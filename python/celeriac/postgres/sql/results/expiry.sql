@@ -23,33 +23,73 @@ CREATE OR REPLACE FUNCTION @schema@.has_expired(_result @schema@.result) RETURNS
     END
 $$;
 
--- An open chord expires after 30 days without a part, unless a part still waits for its countdown.
-CREATE OR REPLACE FUNCTION @schema@.delete_expired_chords() RETURNS void LANGUAGE plpgsql AS $$
+-- The rows that one statement deletes, since a caller waits for it: about 20 MB, or one larger row, or 50,000 small ones. The cursor
+-- has the place and the stored size of each row, and is closed.
+CREATE OR REPLACE FUNCTION @schema@.first_portion(_rows refcursor, OUT places tid[], OUT is_full boolean) LANGUAGE plpgsql AS $$
+DECLARE
+    place tid;
+    size bigint;
+    room bigint := 20e6;
+BEGIN
+    places := '{}';
+    WHILE room > 0 LOOP
+        FETCH _rows INTO place, size;
+        EXIT WHEN NOT FOUND;
+        places := array_append(places, place);
+        room := room - greatest(size, 400);
+    END LOOP;
+    CLOSE _rows;
+    is_full := room <= 0;
+END
+$$;
+
+-- An open chord expires after 30 days without a part, unless a part still waits for its countdown. It returns whether parts may be left.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired_chords() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     due text[] := ARRAY(SELECT id FROM @schema@.chord WHERE expires_at <= now() LIMIT 10000 FOR UPDATE SKIP LOCKED);
+    expired refcursor;
+    portion record;
 BEGIN
     IF EXISTS (SELECT FROM @schema@.chord WHERE id = ANY (due) AND NOT is_done) THEN
         UPDATE @schema@.chord SET expires_at = @schema@.open_until('{}') WHERE id = ANY (ARRAY(
             SELECT unnest(due) INTERSECT
             SELECT @schema@.id_key(@schema@.json_of(envelope) #>> '{headers, group}') FROM @schema@.message WHERE due_at IS NOT NULL));
     END IF;
-    WITH deleted AS (DELETE FROM @schema@.chord WHERE id = ANY (due) AND expires_at - now() <= interval '0' RETURNING id)
-    DELETE FROM @schema@.chord_part WHERE chord = ANY (ARRAY(SELECT id FROM deleted));
+    due := ARRAY(SELECT id FROM @schema@.chord WHERE id = ANY (due) AND expires_at - now() <= interval '0');
+    OPEN expired FOR SELECT ctid, pg_column_size(meta) FROM @schema@.chord_part WHERE chord = ANY (due);
+    portion := @schema@.first_portion(expired);
+    DELETE FROM @schema@.chord_part WHERE ctid = ANY (portion.places);
+    IF portion.is_full THEN
+        -- A late part must not complete a chord that lacks others.
+        UPDATE @schema@.chord SET is_done = true WHERE id = ANY (due) AND NOT is_done;
+    END IF;
+    DELETE FROM @schema@.chord AS one
+    WHERE id = ANY (due) AND (NOT portion.is_full OR (SELECT true FROM @schema@.chord_part WHERE chord = one.id LIMIT 1) IS NULL);
+    RETURN portion.is_full;
 END
 $$;
 
--- A part of the sweep. Each statement takes a bounded number of rows, and those that stay get a later time.
-CREATE OR REPLACE FUNCTION @schema@.delete_expired_results() RETURNS void LANGUAGE plpgsql AS $$
+-- A part of the sweep. Each statement takes a bounded amount, and the rows that stay get a later time. It returns whether it is
+-- *behind*: a portion was full, so more may have expired.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired_results() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+    expired refcursor;
     due tid[];
+    is_behind boolean;
+    is_full boolean;
     later timestamptz := now() + interval '1 hour';
 BEGIN
-    due := ARRAY(SELECT ctid FROM @schema@.result WHERE expires_at <= now() ORDER BY expires_at LIMIT 50000 FOR UPDATE SKIP LOCKED);
+    OPEN expired FOR
+        SELECT ctid, pg_column_size(meta)::bigint + pg_column_size(details) + coalesce(pg_column_size(envelope)::bigint + pg_column_size(body), 0)
+        FROM @schema@.result WHERE expires_at <= now() ORDER BY expires_at FOR UPDATE SKIP LOCKED;
+    SELECT * INTO due, is_behind FROM @schema@.first_portion(expired);
     DELETE FROM @schema@.result AS one WHERE ctid = ANY (due) AND @schema@.has_expired(one);
     UPDATE @schema@.result SET expires_at = later WHERE ctid = ANY (due);
 
-    PERFORM @schema@.delete_expired_chords();
-    due := ARRAY(SELECT ctid FROM @schema@.saved_group WHERE expires_at <= now() LIMIT 10000 FOR UPDATE SKIP LOCKED);
+    is_full := @schema@.delete_expired_chords();
+    is_behind := is_behind OR is_full;
+    OPEN expired FOR SELECT ctid, pg_column_size(meta) FROM @schema@.saved_group WHERE expires_at <= now() FOR UPDATE SKIP LOCKED;
+    SELECT * INTO due, is_full FROM @schema@.first_portion(expired);
     DELETE FROM @schema@.saved_group AS one
     WHERE ctid = ANY (due) AND (SELECT is_done FROM @schema@.chord WHERE id = one.id) IS NOT FALSE;
     UPDATE @schema@.saved_group SET expires_at = later WHERE ctid = ANY (due);
@@ -70,6 +110,7 @@ BEGIN
         WHERE started_at < now() - CASE WHEN is_early THEN interval '1 day' ELSE interval '1 min' END
             AND process NOT IN (SELECT process FROM @schema@.owner WHERE process IS NOT NULL)
         LIMIT 10000 FOR UPDATE SKIP LOCKED));
+    RETURN is_behind OR is_full;
 END
 $$;
 

@@ -80,12 +80,12 @@ CREATE INDEX awaited_expiry ON @schema@.awaited (expires_at);
 
 -- The rest changes the limit store, so it waits for the exchange that is under way.
 PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
-DROP ROUTINE IF EXISTS @schema@.enqueue, @schema@.limit_lock_rows;
+DROP ROUTINE IF EXISTS @schema@.delete_expired, @schema@.enqueue, @schema@.limit_lock_rows;
 
 -- `limits/rows.sql` describes what an offer and a message keep of their row, and `limits/unique.sql` the snapshots.
 ALTER TYPE @schema@.limit_offer
     ADD ATTRIBUTE schema text, ADD ATTRIBUTE row_id bigint, ADD ATTRIBUTE task_key text COLLATE "C", ADD ATTRIBUTE stamps text[] COLLATE "C",
-    ADD ATTRIBUTE sent float8, ADD ATTRIBUTE xid xid8;
+    ADD ATTRIBUTE sent float8, ADD ATTRIBUTE xid xid8, ADD ATTRIBUTE due float8;
 ALTER TABLE @schema@.limit_message ADD schema text, ADD row_id bigint, ADD task_key text COLLATE "C", ADD stamps text[] COLLATE "C";
 ALTER TABLE @schema@.limit_entry ADD snapshot pg_snapshot;
 ALTER TABLE @schema@.limit_memo ADD started float8, ADD snapshot pg_snapshot;
