@@ -164,6 +164,9 @@ pub struct Offer {
     /// The time until it expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<f64>,
+    /// Its ETA, in seconds since 1970. Only PostgreSQL's store needs it (`sql/limits/unique.sql`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due: Option<f64>,
     /// For how long the worker has had it.
     pub age: f64,
     /// The id of the task that has sent it. A task is never a duplicate of its parent.

@@ -48,6 +48,7 @@ pub fn offer(id: &str) -> Offer {
         expires_in: None,
         age: 0.0,
         parent: None,
+        due: None,
         overrides: None,
         follows: None,
         row: None,

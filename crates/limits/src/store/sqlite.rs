@@ -153,6 +153,7 @@ mod tests {
             expires_in: None,
             parent: None,
             age: 0.0,
+            due: None,
             overrides: None,
             follows: None,
             row: None,

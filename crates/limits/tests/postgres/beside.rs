@@ -96,6 +96,22 @@ async fn a_success_covers_the_calls_that_were_committed_at_its_start() {
 }
 
 #[tokio::test]
+async fn a_success_covers_only_the_countdowns_that_are_due_soon_after_its_start() {
+    let mut pair = Pair::new().await;
+    pair.send("a1 a-soon a-in-period a-later");
+    let before: f64 = pair.sql("SELECT date_part('epoch', now())").parse().unwrap();
+    pair.start(unique("a1")).await;
+    pair.worker.report("a1", Succeeded).await;
+
+    let due_in = |id, seconds: f64| Offer { due: Some(before + seconds), ..unique(id) };
+    assert_eq!(pair.offer(due_in("a-soon", 3.0)).await, duplicate("a1"));
+    let mut in_period = due_in("a-in-period", 600.0);
+    in_period.keys.period = 900.0;
+    assert_eq!(pair.offer(in_period).await, duplicate("a1"));
+    pair.start(due_in("a-later", 600.0)).await;
+}
+
+#[tokio::test]
 async fn a_covered_call_waits_for_the_outcome_and_runs_after_a_failure() {
     let mut pair = Pair::new().await;
     let until_started = |id| {

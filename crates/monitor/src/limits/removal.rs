@@ -281,6 +281,7 @@ mod tests {
             expires_in: None,
             age: 0.0,
             parent: None,
+            due: None,
             overrides: None,
             follows: None,
             row: None,

@@ -100,6 +100,7 @@ pub(crate) async fn offer(
         keys,
         rank: rank(consumer, info),
         expires_in: info.headers.expires.map(|expires| (expires - consumer.producer.now()).as_seconds_f64()),
+        due: info.headers.eta.map(|eta| eta.timestamp_micros() as f64 / 1e6),
         // The next step of a chain may arrive before its predecessor has given up the key.
         parent: info.headers.parent_id.clone(),
         // `consume/admission.rs` sets `overrides` and `follows` if another task turns out to hold the unique key.

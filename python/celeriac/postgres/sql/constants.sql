@@ -23,5 +23,6 @@
 @define one_loss 60
 @define brokers 100
 @define adoption 2592000
--- `limits/unique.sql` explains this one.
+-- `limits/unique.sql` explains these two.
 @define covers 3600
+@define covers_ahead 5

@@ -2,6 +2,9 @@
 --
 -- A run *covers* the calls of its key that were waiting in this database's broker at its start, since it sees all data that they have
 -- come with. They are its duplicates while it runs, and for @covers@ s after its success. So senders need not know any key.
+--
+-- A countdown says "not before then", and its data may be committed after its send. So a run covers it only if it is due within the
+-- task's period after that start, or within @covers_ahead@ s if there is none.
 
 -- Whether a run that has started at this time and in this snapshot covers an offer. A row without a transaction has come with no
 -- data of its own, so its time is enough. That goes by the store's clock, so no row looks older after the server's is set back.
@@ -9,6 +12,7 @@ CREATE OR REPLACE FUNCTION @schema@.limit_covers(_started float8, _snapshot pg_s
 RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT _snapshot IS NOT NULL AND _clock.now - (_clock.wall - _offer.sent) < _started
         AND pg_visible_in_snapshot(_offer.xid, _snapshot) IS NOT FALSE
+        AND (_clock.now - (_clock.wall - _offer.due) <= _started + coalesce(nullif(_offer.period, 0), @covers_ahead@)) IS NOT FALSE
 $$;
 
 -- Whether the run of an entry makes an offer its duplicate even after a success.
