@@ -3,6 +3,7 @@
 mod cancelling;
 mod kills;
 mod refusals;
+mod retrying;
 mod routes;
 mod schema;
 mod sending;

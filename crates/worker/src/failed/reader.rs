@@ -110,14 +110,18 @@ impl Reader {
         }
     }
 
-    /// Retries the task that [`next`](Self::next) has returned last, if a row keeps its message.
+    /// Retries the task that [`next`](Self::next) has returned last, if a row keeps its message. The answer is `NotKept`
+    /// only for a task from the queue, because one from a row may have been read without its body.
     pub(crate) async fn retry_row(&mut self, new_id: &str) -> Result<Retried, Error> {
-        let (Some(id), Some(records)) = (&self.last_row, records(&*self.connection)) else {
-            return Ok(Retried::NotKept);
+        let retried = match (&self.last_row, records(&*self.connection)) {
+            (Some(id), Some(records)) => records.retry(id, new_id).await?,
+            _ => Retried::NotKept,
         };
-        let retried = records.retry(id, new_id).await?;
-        self.last_row.take_if(|_| retried != Retried::NotKept);
-        Ok(retried)
+        if retried == Retried::NotKept && self.last.is_some() {
+            return Ok(retried);
+        }
+        self.last_row = None;
+        Ok(if retried == Retried::Now { retried } else { Retried::Never })
     }
 
     /// Identifies the task that [`next`](Self::next) has returned last.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::description::Quirks;
+use celeriac_broker::parts::Retried;
 use celeriac_broker::{Address, Error, Published, PublisherConnection, Queue, Topology};
 
 use super::reader::Reader;
@@ -47,6 +48,15 @@ impl FailedStore {
         let count = records.count_failed(most).await;
         self.0.note_outcome(&connection, &count);
         count
+    }
+
+    /// Sends a task again under a new UUID if a row keeps its message. That deletes its copies in the queue too.
+    pub async fn retry_row(&self, id: &str, new_id: &str) -> Result<Retried, Error> {
+        let connection = self.0.connection().await?;
+        let Some(records) = records(&*connection) else { return Ok(Retried::NotKept) };
+        let retried = records.retry(id, new_id).await;
+        self.0.note_outcome(&connection, &retried);
+        retried
     }
 
     /// The quirks of the broker that has the queue.

@@ -9,7 +9,7 @@ use crate::failed::{FailedTask, Reader};
 impl Producer {
     /// Sends the task that `reader` has returned last under a new UUID. Delete it from the reader afterwards.
     ///
-    /// Returns false if somebody has retried it in SQL meanwhile, or has deleted it there.
+    /// Returns false if somebody has retried it in SQL meanwhile, or if its row is gone.
     ///
     /// # Errors
     /// Those of [`send_to_queue`](Self::send_to_queue).
