@@ -33,6 +33,10 @@ pub(crate) struct Lineage {
 #[derive(Debug)]
 pub(crate) struct StepIds {
     pub(crate) id: String,
+    /// Whether the app has chosen the id.
+    pub(crate) has_own_id: bool,
+    /// The name of the task.
+    pub(crate) task: String,
     pub(crate) is_ignored: bool,
     pub(crate) header: Vec<Lineage>,
 }

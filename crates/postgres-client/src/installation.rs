@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_postgres::types::Type;
 
 pub use self::grants::SchemaState;
-pub use self::scripts::{MAY_SEND, constants};
+pub use self::scripts::{MAY_SEND, MAY_STORE, constants};
 use crate::fault::Fault;
 use crate::schema::Schema;
 use crate::session::Session;

@@ -32,7 +32,7 @@ mod url;
 pub use {
     address::Address,
     fault::Fault,
-    installation::{Found, Installation, MAY_SEND, Occasion, SchemaState, constants},
+    installation::{Found, Installation, MAY_SEND, MAY_STORE, Occasion, SchemaState, constants},
     primary::{Backend, connect_to_primary},
     schema::{ON_PRIMARY, Schema},
     session::Session,

@@ -8,6 +8,7 @@ mod destination;
 mod identity;
 mod revoke;
 mod statement;
+mod writes;
 
 use std::sync::{Arc, OnceLock};
 
@@ -23,6 +24,7 @@ use self::identity::Identity;
 pub use self::revoke::revoke_write;
 pub(crate) use self::statement::ask;
 use self::statement::no_transaction;
+use self::writes::Kinds;
 use crate::row::{self, Outgoing, ensure_fits};
 use crate::server::{IO, Server};
 
@@ -71,19 +73,23 @@ impl Transactions {
             messages.push(declared.iter().fold(outgoing, Outgoing::carrying));
         }
         ensure_fits(messages.iter().map(Outgoing::size).sum::<usize>() + writes.size())?;
-        let mut batch = writes.clone();
-        batch.append(&row::batch(&messages)?);
-        let (facts, bytes) = (batch.facts(), batch.bytes());
+        let (rows, kinds) = (row::batch(&messages)?, Kinds::of(writes));
 
         // The caller's connection must lead to the broker's database. The broker is asked first, because its first
         // connection installs the schema, which the check of the caller's permissions needs.
         let known = self.identity.known_or_asked().await?;
-        let destination = Destination::of(transaction, schema).await?;
+        let destination = Destination::of(transaction, schema, kinds.permission()).await?;
         // A database is identified by its server's start time. So after a mismatch, ask again in case of a restart.
         let broker =
             if known.as_ref() == Some(&destination.database) { known } else { self.identity.ask().await? };
         destination.ensure_can_send(broker.as_ref(), &self.server.target)?;
+        if !kinds.are_optional() {
+            destination.ensure_may_write()?;
+        }
 
+        let mut batch = if destination.may_write { writes.clone() } else { Batch::default() };
+        batch.append(&rows);
+        let (facts, bytes) = (batch.facts(), batch.bytes());
         let sent: Option<Sent> = ask(transaction, &schema.apply(SEND), &facts, bytes).await?;
         match sent.ok_or_else(no_transaction)? {
             Sent::Missing { missing } => Err(Error::NotFound(format!("exchange {missing}")).into()),

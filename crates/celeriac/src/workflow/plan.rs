@@ -158,7 +158,8 @@ impl Step {
 
     fn freeze(self, caller: Caller<'_>, lineage: &mut Lineage) -> Signature {
         let Step { header, mut task } = self;
-        let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
+        let own_id = task.options.get("task_id").and_then(Value::as_str);
+        let (id, has_own_id) = (own_id.map_or_else(new_id, str::to_owned), own_id.is_some());
         let option = task.options.get("ignore_result").and_then(Value::as_bool);
         let is_ignored =
             option.unwrap_or_else(|| caller.ignores_result.is_some_and(|ignores| ignores(&task.task)));
@@ -172,7 +173,14 @@ impl Step {
         }
         let task = with_id(task, &id);
         let (members, header) = header.map(|header| freeze_members(header, caller)).unzip();
-        lineage.steps.push(StepIds { id: id.clone(), is_ignored, header: header.unwrap_or_default() });
+        let header = header.unwrap_or_default();
+        lineage.steps.push(StepIds {
+            id: id.clone(),
+            has_own_id,
+            task: task.task.clone(),
+            is_ignored,
+            header,
+        });
         let Some(members) = members else { return task };
         // The chord shares its body's id, because Celery's worker stores an earlier step's failure under the chord's.
         with_id(canvas::chord(with_id(canvas::group(members), &new_id()), task), &id)

@@ -27,7 +27,8 @@ impl App {
     where
         W::Input: CanStart,
     {
-        let (signature, announcements, results) = self.prepare_workflow(workflow).await?;
+        let (signature, announcements, results) =
+            self.prepare_workflow(workflow, /* is_in_transaction */ false).await?;
         canvas::start(self.producer(), &**self.result_store(), signature).await?;
         // The workflow runs by now, so an error would make the caller start it twice.
         if !announcements.is_empty()
@@ -47,7 +48,8 @@ impl App {
     ) -> Result<(Vec<(String, crate::Call)>, Batch, GroupResult<W::Item>), SendError> {
         use celeriac_broker::commit::{Collector, collecting};
 
-        let (signature, mut writes, results) = self.prepare_workflow(workflow).await?;
+        let (signature, mut writes, results) =
+            self.prepare_workflow(workflow, /* is_in_transaction */ true).await?;
         // A store in another database writes at once.
         let collector = self.shared_database().map(|database| Collector::new(database.into()));
         let opening = canvas::first_calls(self.producer(), &**self.result_store(), signature);
@@ -61,6 +63,7 @@ impl App {
     async fn prepare_workflow<W: IntoWorkflow>(
         &self,
         workflow: W,
+        is_in_transaction: bool,
     ) -> Result<(Signature, Batch, GroupResult<W::Item>), SendError> {
         let plan = workflow.into_workflow().plan?;
         let plan = if W::Ending::IS_SINGLE { plan.with_single_result() } else { plan };
@@ -81,7 +84,7 @@ impl App {
                 store.expect(&step.id).await?;
             }
         }
-        let announcements = self.announcements(&results);
+        let announcements = self.announcements(&results, is_in_transaction);
         let mut signature = canvas::chain(steps);
         if let Some(id) = group.as_ref().or_else(|| Some(&results.first()?.steps.last()?.id)) {
             canvas::stamp_workflow(&mut signature, id);

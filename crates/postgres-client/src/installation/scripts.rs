@@ -24,6 +24,8 @@ pub(super) static INSTALL: LazyLock<String> = LazyLock::new(|| expand(include_st
 pub(super) static STATE: LazyLock<String> = LazyLock::new(|| expand(include_str!("../../sql/state.sql")));
 /// An expression for whether a role may send in its own transactions.
 pub const MAY_SEND: &str = include_str!("../../sql/may_send.sql");
+/// An expression for whether it may also prepare a workflow in the result store.
+pub const MAY_STORE: &str = include_str!("../../sql/may_store.sql");
 
 /// The names and values that the scripts use.
 pub fn constants() -> impl Iterator<Item = (&'static str, &'static str)> {

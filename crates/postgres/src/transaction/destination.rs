@@ -34,6 +34,8 @@ pub(super) struct Destination {
     role: String,
     is_read_only: bool,
     may_send: bool,
+    /// Whether the role may make the writes that go with the messages.
+    pub may_write: bool,
     /// `None` on a replica, which cannot assign one.
     transaction_id: Option<String>,
 }
@@ -44,18 +46,24 @@ impl Destination {
     pub(super) async fn of(
         transaction: &mut dyn CallerTransaction,
         schema: &Schema,
+        may_write: &str,
     ) -> Result<Self, JoinError> {
-        Self::with_rights(transaction, &schema.apply(MAY_SEND)).await
+        Self::with_rights(transaction, &schema.apply(MAY_SEND), &schema.apply(may_write)).await
     }
 
-    /// `may_send` is an SQL expression for whether the role has the permissions to send.
-    async fn with_rights(transaction: &mut dyn CallerTransaction, may_send: &str) -> Result<Self, JoinError> {
+    /// `may_send` and `may_write` are SQL expressions for whether the role has those permissions.
+    async fn with_rights(
+        transaction: &mut dyn CallerTransaction,
+        may_send: &str,
+        may_write: &str,
+    ) -> Result<Self, JoinError> {
         let facts = format!(
             "json_build_object(
                 'database', json_build_object('name', current_database(), 'server_started', {STARTED}),
                 'role', current_user,
                 'is_read_only', current_setting('transaction_read_only') = 'on',
                 'may_send', {may_send},
+                'may_write', {may_write},
                 'transaction_id', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_xact_id()::text END)"
         );
         ask(transaction, &facts, /* $1 */ "", /* $2 */ &[]).await
@@ -90,6 +98,17 @@ impl Destination {
         Err(JoinError::Unsuitable(reason))
     }
 
+    pub(super) fn ensure_may_write(&self) -> Result<(), JoinError> {
+        if self.may_write {
+            return Ok(());
+        }
+        let role = &self.role;
+        Err(JoinError::Unsuitable(format!(
+            "its role {role} may send tasks, but not open a chord or revoke; \
+             `celeriac postgres migrate --sql --role {role}` prints what an administrator has to run"
+        )))
+    }
+
     fn ensure_writable(&self) -> Result<(), JoinError> {
         match self.transaction_id {
             None => Err(JoinError::Unsuitable("it is on a replica".to_owned())),
@@ -101,7 +120,9 @@ impl Destination {
 
 /// Checks that this is an open transaction that may write, in any database.
 pub(super) async fn ensure_writes(transaction: &mut dyn CallerTransaction) -> Result<(), JoinError> {
-    Destination::with_rights(transaction, /* may_send */ "true").await?.ensure_writable()?;
+    Destination::with_rights(transaction, /* may_send */ "true", /* may_write */ "true")
+        .await?
+        .ensure_writable()?;
     let is_same = ask(transaction, "to_json(pg_current_xact_id_if_assigned() IS NOT NULL)", "", &[]).await?;
     if is_same { Ok(()) } else { Err(no_transaction()) }
 }

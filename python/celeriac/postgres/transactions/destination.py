@@ -30,14 +30,8 @@ QUESTION = f"""{ON_PRIMARY}SELECT {IDENTITY}, pg_is_in_recovery(), current_setti
         has_table_privilege(to_regclass('@schema@.message'), 'SELECT')
         AND has_table_privilege(to_regclass('@schema@.message'), 'UPDATE')
     END"""
-#: Whether the role has what the writes of a workflow need besides. Without that, it can still send.
-MAY_STORE = """CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE') THEN
-    (SELECT bool_and(has_table_privilege(to_regclass('@schema@.' || name), privilege) IS TRUE)
-        FROM unnest(ARRAY['chord', 'result', 'saved_group']) AS name,
-            unnest(ARRAY['SELECT', 'INSERT', 'UPDATE']) AS privilege)
-    AND (SELECT bool_and(has_function_privilege(to_regproc('@schema@.' || name), 'EXECUTE') IS TRUE)
-        FROM unnest(ARRAY['in_seconds', 'open_until', 'write', 'write_chord']) AS name)
-END"""
+#: Without these rights, the role can still send.
+MAY_STORE = script("may_store.sql")
 
 
 class Destination:

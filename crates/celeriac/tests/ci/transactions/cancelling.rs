@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use celeriac::extract::State;
 use celeriac::workflow::{chain, chord};
-use celeriac::{App, ResultError, TaskCall};
+use celeriac::{App, ResultError, TaskCall, TransactionError};
+use celeriac_testkit::unique_name;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::support::{Database, add, soon, total};
@@ -76,6 +77,41 @@ async fn a_workflow_and_its_writes_commit_together() {
     );
     tokio::spawn(app.worker().run());
     assert_eq!(soon(committed.get()).await, Ok(10));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_announces_only_generated_ids() {
+    let database = Database::new();
+    let ((app, ..), mut client) = (service(&database, 1), database.client().await);
+    let tx = client.transaction().await.unwrap();
+    app.start_in(&tx, chain![add::new(1, 2), add::s(3).task_id("order-42")]).await.unwrap();
+    let generated = app.start_in(&tx, chain![add::new(1, 2), add::s(3)]).await.unwrap();
+    tx.commit().await.unwrap();
+    let announced =
+        "SELECT id, celeriac.json_of(details) ->> 'task', expires_at > now() + interval '30 days'";
+    assert_eq!(
+        database.sql(&format!("{announced} FROM celeriac.result")),
+        format!("{}|add|t", generated.id())
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_that_only_sends_keeps_its_transaction() {
+    let (database, role) = (Database::new(), format!("role_{}", unique_name()));
+    let ((app, ..), mut client) = (service(&database, 1), database.client().await);
+    app.send(add::new(0, 0).task_id("first")).await.unwrap();
+    database.sql(&format!(
+        "CREATE ROLE {role}; GRANT USAGE ON SCHEMA celeriac TO {role};
+        GRANT SELECT ON ALL TABLES IN SCHEMA celeriac TO {role}; GRANT INSERT ON celeriac.message TO {role}"
+    ));
+    let tx = client.transaction().await.unwrap();
+    tx.batch_execute(&format!("SET LOCAL ROLE {role}")).await.unwrap();
+    let summed = app.start_in(&tx, chord([add::new(1, 2), add::new(3, 4)], total::s())).await;
+    assert!(matches!(summed, Err(TransactionError::Unsuitable(_))));
+    assert!(matches!(app.revoke_in(&tx, "first").await, Err(TransactionError::Unsuitable(_))));
+    app.start_in(&tx, chain![add::new(1, 2).task_id("second"), add::s(3)]).await.unwrap();
+    tx.commit().await.unwrap();
+    assert_eq!(database.messages("task_id"), "first second");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -70,8 +70,10 @@ BEGIN
     WHEN 'stop' THEN
         DELETE FROM @schema@.run WHERE id = (_facts -> 'run')::bigint;
     WHEN 'expect' THEN
-        INSERT INTO @schema@.result (id, stored_at, expires_at, sent_at, details, meta)
-        VALUES (key, clock_timestamp(), @schema@.in_seconds(_facts -> 'expires'), clock_timestamp(), _envelope, '')
+        -- It lasts as long as an open chord, because the earlier steps may wait for long.
+        INSERT INTO @schema@.result (id, stored_at, expires_at, sent_at, details, meta) VALUES (
+            key, clock_timestamp(), CASE WHEN _facts ->> 'expires' IS NOT NULL THEN @schema@.open_until(_facts) END, clock_timestamp(),
+            _envelope, '')
         ON CONFLICT DO NOTHING;
     WHEN 'forget' THEN
         DELETE FROM @schema@.result WHERE id = key;
