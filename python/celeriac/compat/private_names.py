@@ -31,7 +31,7 @@ WORKER = Feature("a worker", ("",), {
     "celery.apps.worker": "_custom_logging _isatty",
     "celery.backends.base": "__header__ _call_task_errbacks",
     "celery.bootsteps": "_debug _finalize_steps",
-    "celery.canvas": "_chain _chord",
+    "celery.canvas": "_apply_tasks _chain _chord",
     "celery.local": "_get_current_object",
     "celery.utils.dispatch.signal": "_connect_signal",
     "celery.worker.request": "_announce_cancelled _announce_revoked _context",

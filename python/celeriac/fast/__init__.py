@@ -88,9 +88,14 @@ def install_for_sender(app: Any) -> None:
     for name, install_one in ("repr", reprs.install), ("publishing", publishing.skip_declared):
         with suppress(Exception):  # as in `install`
             require_allowed(app, name)
-            # Outside of a worker, no messenger has resolved the policy.
-            if own_flag(app, "celeriac_fast_paths", own_setting(app, "celeriac_delivery") != "celery"):
+            if is_allowed_for_sender(app):
                 install_one(app, FastPath(lambda: None))
+
+
+def is_allowed_for_sender(app: Any) -> bool:
+    """It reads the settings too, because outside of a worker no messenger has resolved the policy."""
+    default = own_setting(app, "celeriac_delivery") != "celery"
+    return policy.of(app).has_fast_paths and own_flag(app, "celeriac_fast_paths", default)
 
 
 def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:

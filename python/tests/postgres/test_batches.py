@@ -9,9 +9,9 @@ from unittest.mock import patch
 
 from celeriac.postgres.batches import batch, worker
 from celeriac.postgres.errors import Lost
-from celery import Task, chain, chord, group, signals
+from celery import Celery, Signature, Task, chain, chord, group, signals
 from fixture import DEADLINE, HERE, POOLED, eventually
-from kombu import Exchange, Queue
+from kombu import Exchange, Producer, Queue
 from kombu.exceptions import EncodeError, OperationalError
 from senders import Senders
 
@@ -87,7 +87,7 @@ class Groups(Batches):
     def test_nested_workflows_and_events_share_it(self):
         self.app(self.url(POOLED), task_send_sent_event=True)
         Queue("events", Exchange("celeryev", "topic"), "#").declare(channel=self.connect().default_channel)
-        group(self.note.s(0), self.note.s(1) | self.note.s(), self.note.s(2), self.note.s(3)).delay()
+        group(self.note.s(0), self.note.s(1) | self.note.s(), chain(self.note.s(2)), self.note.s(3)).delay()
         self.assertEqual((self.commits(), self.take()), ([1, 3], [0, 1, 2, 3]))  # the first event tries its exchange
         self.assertEqual(self.sql("SELECT count(*) FROM @.message WHERE queue = 'events'"), [4])
 
@@ -142,6 +142,23 @@ class Groups(Batches):
         self.receive(signals.after_task_publish, lambda **_: seen.append(self.take()))
         self.group(2).delay()
         self.assertEqual(seen, [[0], [1]] * 2)
+
+    def test_a_signature_or_a_producer_with_its_own_send_finds_its_task(self):
+        def looking(original):
+            return lambda *args, **options: (original(*args, **options), seen.append(self.take()))[0]
+
+        for owner, name in (Signature, "apply_async"), (Celery, "send_task"), (Producer, "publish"):
+            self.app()
+            seen = []
+            with self.subTest(name), patch.object(owner, name, looking(getattr(owner, name))):
+                self.group(2).delay()
+                self.assertEqual(seen, [[0], [1]])
+
+    def test_it_is_a_fast_path(self):
+        for settings in {"celeriac_fast_paths": False}, {"celeriac_delivery": "celery"}:
+            self.app().conf.update(settings)
+            self.group(3).delay()
+            self.assertEqual((self.commits(), self.take()), ([1, 1, 1], [0, 1, 2]))
 
     def test_a_bad_task_stops_the_group_where_celery_does(self):
         self.app()
@@ -234,6 +251,21 @@ class Writes(Batches):
             workflow.delay()
         chord(self.group(2))(self.quiet.s())
         self.assertEqual(self.announced(), [])
+
+    def test_an_announcement_outlasts_results_also_without_fast_paths(self):
+        self.app().conf.celeriac_fast_paths = False
+        self.chord().delay()
+        self.assertEqual(self.commits(), [1, 1, 1])
+        self.assertEqual(self.sql("SELECT expires_at > now() + interval '30 days' FROM @.result"), [True])
+
+    def test_a_generator_can_restore_the_group_that_it_has_saved(self):
+        def members():
+            yield from (self.note.s(n) for n in range(9))
+            app.GroupResult("saved", [app.AsyncResult("one")]).save()
+            self.assertEqual(self.sql("SELECT id FROM @.saved_group"), ["saved"])
+
+        app = self.app()
+        group(members()).delay()
 
     def test_a_transaction_has_the_writes_of_its_chord(self):
         def check(caller):

@@ -8,7 +8,6 @@ import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from time import monotonic
-from types import FrameType
 from typing import Any
 
 from celery import signals
@@ -18,7 +17,7 @@ from ..broker import Broker, broker_at
 from ..errors import Lost
 from ..row import Outgoing
 from . import worker
-from .callers import Terms, frames_since, terms_of
+from .callers import TERMS, Members, Terms
 from .writes import may_travel
 
 #: A thread stores a group's rows after each pause, while the sender builds the next or its generator blocks.
@@ -31,10 +30,14 @@ MAX_AGE = 0.1
 
 
 class Batch:
-    def __init__(self, app: Any, origin: FrameType) -> None:
-        """`origin` is the call that sends the workflow."""
+    def __init__(self, app: Any, members: Members | None) -> None:
+        """Without `members`, it only takes the announcement of the workflow."""
         self.app, self.connection = app, app.pool.connection
-        self.origin: FrameType | None = origin
+        self.members = members
+        #: The thread that sends the workflow, until its end. Others may have inherited its context.
+        self.sender: int | None = _thread.get_ident()
+        #: Whether the last message was a member, whose event may follow.
+        self.follows_member = False
         self.broker = broker_at(self.connection.transport.address)
         self.default = self.terms = Terms(bool(app.conf.task_publish_retry), app.conf.task_publish_retry_policy)
         #: Whether it has a group, and so more than one task.
@@ -57,14 +60,25 @@ class Batch:
         return False
 
     def is_sending(self) -> bool:
-        """Whether Celery itself is calling, on behalf of this workflow."""
-        return frames_since(self.origin) is not None and not worker.is_ending()
+        return self.sender == _thread.get_ident() and not worker.is_ending()
+
+    def has_part(self, workflow: Any) -> bool:
+        """Whether Celery itself sends that workflow, on behalf of this one."""
+        return self.is_sending() and self.members is not None and self.members.take_workflow(workflow)
+
+    def has_message(self, facts: dict[str, Any]) -> bool:
+        """Whether it is a member of this workflow, or the event of one."""
+        if not self.members or not self.is_sending():
+            return False
+        is_event = self.follows_member and facts["routing_key"] == "task.sent" and "task_id" not in facts
+        self.follows_member = self.members.take_task(facts.get("task_id"))
+        return is_event or self.follows_member
 
     def take(self, broker: Broker, message: Outgoing) -> bool:
         """Returns whether it keeps the message. If not, it has stored the earlier ones, so that they stay in order."""
-        if (frames := frames_since(self.origin)) is None or worker.is_ending():
+        if not self.has_message(message.facts):
             return self.make_way()
-        terms, exchange = terms_of(frames), message.facts["exchange"]
+        terms, exchange = TERMS.get(), message.facts["exchange"]
         if terms is None or broker is not self.broker or exchange not in self.exchanges or not self.may_wait(terms):
             self.flush()
             self.exchanges.add(exchange)
@@ -89,7 +103,10 @@ class Batch:
         return terms.retries >= self.default.retries and not terms.has_timeout and len(self.connection.alt) < 2
 
     def take_writes(self, backend: Any, writes: Sequence[Outgoing]) -> bool:
-        if not self.is_sending() or not may_travel(self.app, backend, writes):
+        # Only Celery opens a chord. The app may save a group, and then read it.
+        kinds = {write.facts["write"] for write in writes}
+        is_own = "expect" in kinds or ("chord" in kinds and self.members is not None)
+        if not is_own or not self.is_sending() or not may_travel(self.app, backend, writes):
             return self.make_way()
         for write in writes:
             self.add(write)
@@ -111,7 +128,7 @@ class Batch:
 
     def make_way(self) -> bool:
         """Stores the rows before a send that is not the workflow's. The workflow's caller gets their failure."""
-        if self.origin and self.broker.pid == os.getpid():
+        if self.sender is not None and self.broker.pid == os.getpid():
             with suppress(OperationalError):
                 self.flush()
         return False
@@ -125,7 +142,7 @@ class Batch:
                 raise
             self.error = None
         finally:
-            self.origin = None
+            self.sender = None
             if self.watch:
                 self.watch.release()
             if self.has_messages:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 from ...compat import imports
 from ...compat.patch import wrap
 from . import worker
+from .callers import MEMBERS, Members, change_producer, is_overridden, note_first_step, note_members
 from .writes import announcement
 
 
@@ -21,6 +21,8 @@ def change_canvas(module: Any) -> None:
     wrap(module.group, "apply_async", send_group)
     wrap(module._chord, "run", send_chord)
     wrap(module._chain, "run", send_chain)
+    wrap(module.group, "_apply_tasks", note_members)
+    wrap(module._chain, "prepare_steps", note_first_step)
 
 
 def applies(app: Any) -> bool:
@@ -36,14 +38,20 @@ def send_group(original: Any, group: Any, /, *args: Any, **options: Any) -> Any:
     from ...fast import install_for_sender
 
     install_for_sender(app)
-    return in_batches(app, send, is_group=True)
+    return in_batches(app, group, send, is_group=True)
 
 
 def send_chord(original: Any, chord: Any, /, header: Any, body: Any, *args: Any, **options: Any) -> Any:
     send = partial(original, chord, header, body, *args, **options)
     if not applies(app := options.get("app") or header.app):
         return send()
-    return in_batches(app, lambda: announce(app, send(), body, options))  # the body gets these options too
+
+    def send_all() -> Any:
+        if members := MEMBERS.get():
+            members.add(header)
+        return announce(app, send(), body, options)  # the body gets these options too
+
+    return in_batches(app, chord, send_all)
 
 
 def send_chain(original: Any, chain: Any, /, *args: Any, **options: Any) -> Any:
@@ -52,8 +60,8 @@ def send_chain(original: Any, chain: Any, /, *args: Any, **options: Any) -> Any:
         return send()
     steps = list(chain.tasks)
     if len(steps) == 1 and not steps[0].get("subtask_type"):  # a single task is known by its message
-        return send()
-    return in_batches(app, lambda: announce(app, send(), chain, {}))
+        return in_batches(app, chain, send) if MEMBERS.get() else send()
+    return in_batches(app, chain, lambda: announce(app, send(), chain, {}))
 
 
 def announce(app: Any, result: Any, last: Any, options: Mapping[str, Any]) -> Any:
@@ -65,7 +73,7 @@ def announce(app: Any, result: Any, last: Any, options: Mapping[str, Any]) -> An
     return result
 
 
-def in_batches(app: Any, send: Callable[[], Any], is_group: bool = False) -> Any:
+def in_batches(app: Any, workflow: Any, send: Callable[[], Any], is_group: bool = False) -> Any:
     """Calls `send` with a collector, which is a new batch unless there is one for it."""
     from ..broker import COLLECTOR
     from .batch import Batch
@@ -73,14 +81,26 @@ def in_batches(app: Any, send: Callable[[], Any], is_group: bool = False) -> Any
     if outer := COLLECTOR.get():
         if not isinstance(outer, Batch):
             return send()
-        if outer.is_sending():  # this is a part of its workflow
+        if outer.has_part(workflow):
             outer.has_group |= is_group
             return send()
         outer.make_way()
-    batch = Batch(app, sys._getframe())
-    batch.has_group, token = is_group, COLLECTOR.set(batch)
+    batch = Batch(app, members_for(app))
+    batch.has_group, collector, members = is_group, COLLECTOR.set(batch), MEMBERS.set(batch.members)
     try:
         return send()
     finally:
-        COLLECTOR.reset(token)
+        MEMBERS.reset(members)
+        COLLECTOR.reset(collector)
         batch.finish()  # also after an error, because Celery would have sent the tasks before that
+
+
+def members_for(app: Any) -> Members | None:
+    """It is `None` if each of the app's messages needs a commit of its own."""
+    from ...fast import is_allowed_for_sender
+
+    has_own_send = is_overridden(app, "send_task") or is_overridden(app.amqp, "send_task_message")
+    if has_own_send or not is_allowed_for_sender(app):
+        return None
+    imports.install({"kombu.messaging": change_producer})
+    return Members()
