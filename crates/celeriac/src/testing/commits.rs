@@ -98,6 +98,11 @@ impl Commits {
         Ok(())
     }
 
+    /// The number of calls whose transactions were open when the server was last asked.
+    pub(super) fn uncommitted(&self) -> usize {
+        lock(&self.state).open.iter().map(|(_, effect)| effect.sent.len()).sum()
+    }
+
     /// Whether the record has calls that the broker lacks.
     pub(super) fn is_behind(&self) -> bool {
         *self.unfinished.borrow() > 0

@@ -143,7 +143,12 @@ impl TestApp {
         }
         let show = |task, args, kwargs| format!("{task}{} {}", repr::args(args), repr::kwargs(kwargs));
         let others: Vec<_> = sent.iter().map(|sent| show(&sent.task, &sent.args, &sent.kwargs)).collect();
-        panic!("{} was not sent. Sent: [{}]", show(&call.task, &call.args, &call.kwargs), others.join(", "));
+        let hint = match self.commits.uncommitted() {
+            0 => String::new(),
+            count => format!(". Calls that wait in an open transaction until its commit: {count}"),
+        };
+        let call = show(&call.task, &call.args, &call.kwargs);
+        panic!("{call} was not sent. Sent: [{}]{hint}", others.join(", "));
     }
 
     /// Starts a worker for all queues, unless it runs already. Then tasks run whenever the test waits, for example in

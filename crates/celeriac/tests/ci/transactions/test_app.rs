@@ -99,6 +99,16 @@ async fn a_role_without_large_objects_is_followed_too() {
     assert_eq!(ids(&app), "kept");
 }
 
+#[tokio::test]
+#[should_panic(expected = "wait in an open transaction until its commit: 1")]
+async fn a_missing_commit_is_named() {
+    let database = Database::new();
+    let (app, mut client) = (TestApp::new(database.builder()).unwrap(), database.client().await);
+    let tx = client.transaction().await.unwrap();
+    app.send_in(&tx, add::new(1, 2)).await.unwrap();
+    app.assert_sent(add::new(1, 2));
+}
+
 async fn assert_sends_at_once(broker: &str) {
     let database = Database::new();
     let (app, mut client) =
