@@ -56,7 +56,11 @@ def install() -> None:
             hide_frames(error)  # so that the traceback is Celery's
             raise
 
-    original = replace_directly(Settings, __getitem__)
+    def find_value_for_key(self: Any, name: str, namespace: str = "celery") -> Any:
+        """Celery searches for this setting whenever it stores a state."""
+        return self["result_extended"] if (name, namespace) == ("extended", "result") else find(self, name, namespace)
+
+    original, find = replace_directly(Settings, __getitem__), replace_directly(Settings, find_value_for_key)
 
 
 def read(source: Any, name: str) -> Any:

@@ -132,7 +132,7 @@ def trace_job(job: int, name: str, task_id: Any, request: dict[str, Any], *body:
     # This is `ending.of`, inlined for speed.
     token = ending.CURRENT.set(end := ending.Ending(served, name, task_id))
     try:
-        commit = end.commit = begin_commit and begin_commit(repeats.task_of(name), job)
+        commit = end.commit = begin_commit and begin_commit(end, repeats.task_of(name), job)
         outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
         if commit and commit.carried:
             return (*outcome, commit.carried)
@@ -145,6 +145,7 @@ def trace_job(job: int, name: str, task_id: Any, request: dict[str, Any], *body:
         if end.writes or end.channels:  # writes have failed, or RabbitMQ has yet to confirm messages
             end.finish()
         end.is_over = True  # `ending.current()` no longer returns it
+        end.commit = None  # the two refer to each other
     if outcome[0]:  # the task has failed
         tracebacks.release(outcome[1])  # frees the local variables in its traceback
     return outcome

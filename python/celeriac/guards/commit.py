@@ -44,8 +44,8 @@ class Commit:
     #: Whether Celery is calling errbacks, of which those that it would run at once are postponed.
     calls_errbacks = False
 
-    def __init__(self, backend: Any, token: int) -> None:
-        self.backend, self.token, self.since = backend, token, monotonic_ns()
+    def __init__(self, end: ending.Ending, backend: Any, token: int) -> None:
+        self.end, self.backend, self.token, self.since = end, backend, token, monotonic_ns()
         self.rows: list[Outgoing] = []
         #: For each chord that it counts a part in, the request of that part.
         self.parts: dict[str, Any] = {}
@@ -77,10 +77,13 @@ class Commit:
 
     def collect(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Calls a function of Celery's whose messages and writes belong to this end."""
-        token = COLLECTOR.set(self)
+        # This is `ending.calling`, inlined for speed.
+        end, token = self.end, COLLECTOR.set(self)
+        before, end.is_writing, end.is_calling = (end.is_writing, end.is_calling), True, True
         try:
-            return ending.calling(function, *args, **kwargs)
+            return function(*args, **kwargs)
         finally:
+            end.is_writing, end.is_calling = before
             COLLECTOR.reset(token)
 
     def conclude(self, is_last: bool) -> None:

@@ -25,7 +25,7 @@ def install(backend: Any) -> None:
         if (commit := starting(store, task_id)) is None:
             return done(store, task_id, *args, **kwargs)
         commit.collect(done, store, task_id, *args, **kwargs)
-        is_of_tracer = task_id is getattr(ending.current(), "id", None)
+        is_of_tracer = task_id is commit.end.id
         return commit.conclude(is_last=is_of_tracer and not hooks.OF_SUCCESS.follow(_task_stack.top))
 
     def mark_as_retry(store: Any, task_id: Any, *args: Any, **kwargs: Any) -> Any:
@@ -68,10 +68,10 @@ def install(backend: Any) -> None:
     call_errbacks, call = replace_once(cls, _call_task_errbacks), replace_once(canvas.Signature, __call__)
 
 
-def begin(task: Any, token: int) -> Commit | None:
+def begin(end: ending.Ending, task: Any, token: int) -> Commit | None:
     """A task may have a backend of its own."""
     backend = task.backend
-    return Commit(backend, token) if hasattr(backend, "shares_broker") and backend.shares_broker() else None
+    return Commit(end, backend, token) if hasattr(backend, "shares_broker") and backend.shares_broker() else None
 
 
 def collecting() -> Commit | None:

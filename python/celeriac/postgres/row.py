@@ -20,6 +20,9 @@ logger = getLogger(__package__)
 #: The server takes a gigabyte at most for all parameters of a call, and for its answer.
 MAX_SIZE = 512 << 20
 
+#: A JSON escape beyond ASCII would fail in a database with the encoding SQL_ASCII.
+encode_facts = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
+
 
 class Outgoing(NamedTuple):
     #: What the server routes and orders by, such as `exchange`, `priority` and `due` (`sql/broker/sending.sql`).
@@ -34,8 +37,7 @@ class Outgoing(NamedTuple):
 def batch(messages: Sequence[Outgoing]) -> tuple[str, bytes]:
     """The parameters of a send: JSON with each message's facts and lengths, and all envelopes and bodies in a row."""
     facts = [{**one.facts, "envelope": len(one.envelope), "body": len(one.body)} for one in messages]
-    # A JSON escape beyond ASCII would fail in a database with the encoding SQL_ASCII.
-    return json.dumps(facts, ensure_ascii=False), b"".join(part for one in messages for part in one[1:])
+    return encode_facts(facts), b"".join(part for one in messages for part in one[1:])
 
 
 def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_order: str) -> Outgoing:

@@ -54,8 +54,9 @@ class Details:
         if not value:
             return f',"{name}":{"{}" if name == "kwargs" else "[]"}' if shown in ("()", "[]", "{}") else ""
         try:
-            # `fast/reprs.py` replaces this function.
-            if amqp.saferepr(value, room, self.levels) != shown or ("..." in shown and not may_fit(value)):
+            if len(shown) >= room - len("...") and not may_fit(value):  # it is cut, so the value may be large
+                return ""
+            if amqp.saferepr(value, room, self.levels) != shown:  # `fast/reprs.py` replaces this function
                 return ""
             text = to_json(value)
         except Exception:  # pickle carries any value

@@ -49,7 +49,7 @@ BEGIN
             END IF;
         END LOOP;
         -- Another run of the part has sent the body since the worker was told to.
-        IF EXISTS (
+        IF _end -> 'writes' @> '[{"write": "chord_done"}]' AND EXISTS (
             SELECT FROM jsonb_array_elements(_end -> 'writes') AS facts WHERE facts ->> 'write' = 'chord_done'
                 AND (SELECT is_done FROM @schema@.chord AS one WHERE one.id = @schema@.id_key(facts ->> 'id'))
         ) THEN
@@ -68,24 +68,51 @@ END
 $$;
 
 -- Applies each end that has no obstacle. The caller holds the owner's lock, so nobody takes its messages meanwhile. It gets the
--- messages to delete, the queues whose workers are to be woken, and the keys of the tasks with new states.
+-- queues whose workers are to be woken, the number of messages that are sent, and the keys of the tasks with new states.
 CREATE OR REPLACE FUNCTION @schema@.apply_ends(
-    _owner bigint, _ends jsonb, _bytes bytea, OUT obstacles text[], OUT acknowledged bigint[], OUT urgent text[], OUT results text[]
+    _owner bigint, _ends jsonb, _bytes bytea, OUT obstacles text[], OUT urgent text[], OUT sent integer, OUT results text[]
 ) LANGUAGE plpgsql AS $$
 DECLARE
     one jsonb;
     start integer := 1;
+    may_complete boolean := false;
+    acknowledged bigint[];
     obstacle text;
     applied record;
 BEGIN
-    SELECT '{}', '{}', '{}', '{}' INTO obstacles, acknowledged, urgent, results;
+    obstacles := '{}';
+    urgent := '{}';
+    sent := 0;
+    results := '{}';
     IF _ends @> '[{"writes": [{"write": "part"}]}]' THEN
-        PERFORM @schema@.lock_chords(jsonb_path_query_array(_ends, '$[*].writes[*]'));
+        may_complete := @schema@.lock_chords(jsonb_path_query_array(_ends, '$[*].writes[*]'));
     END IF;
+    -- Most ends can have no other obstacle than the loss of their message, so one statement checks and acknowledges them all.
+    -- Only a message that has returned to its queue can have a receipt from another run.
+    WITH deleted AS (
+        DELETE FROM @schema@.message WHERE owner IS NOT DISTINCT FROM _owner AND NOT is_redelivered AND id = ANY (translate(
+            jsonb_path_query_array(_ends, '$[*] ? (@.acknowledges == true
+                && !(exists(@.permit) || exists(@.may_be_spoiled) || exists(@.after_failover) || $near == true && exists(@.writes[*].chord))
+            ).message', jsonb_build_object('near', may_complete))::text,
+            '[]', '{}')::bigint[])
+        RETURNING id
+    )
+    SELECT array_agg(id) INTO acknowledged FROM deleted;
     FOR i IN 0 .. jsonb_array_length(_ends) - 1 LOOP
         one := _ends -> i;
         -- The starts and stops of runs come as an end without a receipt.
-        obstacle := CASE WHEN (one -> 'message')::bigint = ANY (acknowledged) THEN 'repeated' WHEN one ? 'receipt' THEN @schema@.obstacle(_owner, one) END;
+        IF (one -> 'message')::bigint = ANY (acknowledged) OR NOT one ? 'receipt' THEN
+            obstacle := NULL;
+        ELSE
+            obstacle := @schema@.obstacle(_owner, one);
+            IF one ? 'acknowledges' AND coalesce(obstacle, 'repeated') = 'repeated' THEN
+                IF one ? 'permit' THEN
+                    PERFORM @schema@.limit_delete_message(one ->> 'entry');
+                ELSE
+                    DELETE FROM @schema@.message WHERE id = (one -> 'message')::bigint AND owner IS NOT DISTINCT FROM _owner;
+                END IF;
+            END IF;
+        END IF;
         obstacles := obstacles || obstacle;
         IF obstacle IS NULL THEN
             applied := @schema@.apply_batch(one -> 'writes', substr(_bytes, start, (one -> 'bytes')::integer), one);
@@ -94,13 +121,10 @@ BEGIN
                 RAISE invalid_parameter_value USING MESSAGE = format(
                     'there is no exchange %s', one -> 'writes' -> array_position(applied.copies, -1) - 1 ->> 'exchange');
             END IF;
-            urgent := urgent || applied.urgent;
             results := results || applied.results;
-        END IF;
-        IF one ? 'acknowledges' AND coalesce(obstacle, 'repeated') = 'repeated' THEN
-            acknowledged := acknowledged || (one -> 'message')::bigint;
-            IF one ? 'permit' THEN
-                PERFORM @schema@.limit_delete_message(one ->> 'entry');
+            IF cardinality(applied.urgent) > 0 THEN
+                urgent := CASE WHEN applied.urgent <@ urgent THEN urgent ELSE urgent || applied.urgent END;
+                sent := sent + cardinality(array_remove(applied.copies, 0));
             END IF;
         END IF;
         start := start + (one -> 'bytes')::integer;

@@ -120,6 +120,7 @@ DECLARE
     woken text[] := '{}';
     results text[] := '{}';
     ended record;
+    chosen record;
     source text;
     room integer;
     budget bigint := 8e6;
@@ -153,8 +154,6 @@ BEGIN
     IF _ends IS NOT NULL THEN
         ended := @schema@.apply_ends(_owner, _ends::jsonb, _bytes);
         obstacles := ended.obstacles;
-        _acknowledged := _acknowledged || ended.acknowledged;
-        woken := ended.urgent;
         results := ended.results;
     END IF;
     -- With "=", these could search by the owner, through all that it has held since the last vacuum.
@@ -227,9 +226,10 @@ BEGIN
         END IF;
 
         IF room > 0 AND budget > 0 THEN
-            SELECT * INTO picked, bytes FROM @schema@.pick(source, start, promoted, coalesce(bars[i], 0), room, budget);
+            chosen := @schema@.pick(source, start, promoted, coalesce(bars[i], 0), room, budget);
+            picked := chosen.picked;
             IF picked IS NOT NULL THEN
-                budget := budget - bytes;
+                budget := budget - chosen.bytes;
                 WITH taken AS (
                     UPDATE @schema@.message SET owner = _owner WHERE id = ANY (picked)
                     RETURNING id, priority, is_redelivered, envelope, body, CASE
@@ -262,10 +262,22 @@ BEGIN
             waits[i] := CASE WHEN cardinality(ids) > 0 THEN 0 ELSE 0.02 END;
         END IF;
     END LOOP;
-    IF cardinality(woken) + cardinality(results) = 0 THEN
-        COMMIT;
-    ELSE
+    -- No other worker has anything to do if this poll has claimed as many tasks of a queue as its ends have sent there.
+    IF _ends IS NOT NULL THEN
+        IF (cardinality(ended.urgent) = 1 AND counts[array_position(_queues, ended.urgent[1])] >= ended.sent
+            AND strpos(_ends, '"due"') = 0) IS NOT TRUE
+        THEN
+            woken := woken || ended.urgent;
+        END IF;
+    END IF;
+    COMMIT;
+    -- A transaction with the usual settings would cost more than this look.
+    IF cardinality(woken) > 0 THEN
         CALL @schema@.commit_and_wake_all(@schema@.wakeup_names(woken), results);
+    ELSIF cardinality(results) > 0 THEN
+        IF (SELECT id FROM @schema@.awaited WHERE id = ANY (results) ORDER BY id LIMIT 1) IS NOT NULL THEN
+            CALL @schema@.commit_and_wake_all('{}', results);
+        END IF;
     END IF;
 END
 $$;

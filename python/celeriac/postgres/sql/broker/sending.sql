@@ -118,10 +118,11 @@ BEGIN
         body := substr(_bytes, middle, (facts -> 'body')::integer);
         start := middle + octet_length(body);
         IF facts ? 'write' THEN
-            PERFORM @schema@.write(facts, envelope, body, _run);
             copies := copies || 0;
             IF facts ? 'state' THEN
-                results := results || @schema@.id_key(facts ->> 'id');
+                results := results || @schema@.write_state(facts, envelope, body, _run);
+            ELSE
+                PERFORM @schema@.write(facts, envelope, body);
             END IF;
             CONTINUE;
         END IF;

@@ -22,12 +22,27 @@ END
 $$;
 
 -- Locks the chords that the parts of a batch belong to. All take these locks in one order, and before any other row.
-CREATE OR REPLACE FUNCTION @schema@.lock_chords(_writes jsonb) RETURNS void LANGUAGE plpgsql AS $$
+-- It returns false if the batch cannot complete any of them.
+CREATE OR REPLACE FUNCTION @schema@.lock_chords(_writes jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    names jsonb := jsonb_path_query_array(_writes, '$[*].chord');
+    key text := @schema@.id_key(names ->> 0);
+    is_far boolean;
 BEGIN
+    -- Most batches have only parts of one chord, which lacks further ones.
+    IF names <@ jsonb_build_array(names -> 0) AND NOT _writes @> '[{"write": "chord"}]' THEN
+        SELECT (ended + jsonb_array_length(names) < size + added OR size IS NULL) AND NOT is_done
+            AND expires_at > now() + interval '29 days' INTO is_far
+        FROM @schema@.chord WHERE id = key FOR UPDATE;
+        IF is_far THEN
+            RETURN false;
+        END IF;
+    END IF;
     INSERT INTO @schema@.chord AS old (id, expires_at)
     SELECT @schema@.id_key(facts ->> 'chord'), max(@schema@.open_until(facts)) FROM jsonb_array_elements(_writes) AS facts
     WHERE facts ->> 'write' = 'part' GROUP BY 1 ORDER BY 1
     ON CONFLICT (id) DO UPDATE SET expires_at = excluded.expires_at WHERE old.expires_at < excluded.expires_at AND NOT old.is_done;
+    RETURN true;
 END
 $$;
 

@@ -27,17 +27,28 @@ CREATE OR REPLACE FUNCTION @schema@.in_seconds(_seconds jsonb) RETURNS timestamp
     SELECT now() + make_interval(secs => CASE WHEN jsonb_typeof(_seconds) = 'number' THEN least(_seconds::float8, 3e9) END)
 $$;
 
--- _run has the facts of the run whose end makes this write, if there is one.
-CREATE OR REPLACE FUNCTION @schema@.write_state(_id text, _facts jsonb, _details bytea, _meta bytea, _run jsonb) RETURNS void
+-- Returns the key. _run has the facts of the run whose end makes this write, if there is one.
+CREATE OR REPLACE FUNCTION @schema@.write_state(_facts jsonb, _details bytea, _meta bytea, _run jsonb) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-    moment timestamptz := clock_timestamp();
     own jsonb := CASE WHEN _run -> 'id' = _facts -> 'id' THEN _run END;
-    started timestamptz := CASE WHEN _facts ->> 'state' = 'STARTED' THEN moment ELSE moment - (own -> 'age')::float8 * interval '1 s' END;
+    new @schema@.result;
 BEGIN
-    INSERT INTO @schema@.result AS old (id, stored_at, expires_at, sent_at, started_at, state, queue, details, meta) VALUES (
-        _id, moment, @schema@.in_seconds(_facts -> 'expires'), @schema@.time_of((own -> 'message')::bigint), started, _facts ->> 'state',
-        coalesce(own, _facts) ->> 'queue', _details, _meta)
+    new.id := @schema@.id_key(_facts ->> 'id');
+    new.stored_at := clock_timestamp();
+    new.expires_at := @schema@.in_seconds(_facts -> 'expires');
+    new.sent_at := @schema@.time_of((own -> 'message')::bigint);
+    new.state := _facts ->> 'state';
+    new.started_at := new.stored_at - CASE WHEN new.state = 'STARTED' THEN 0 ELSE (own -> 'age')::float8 END * interval '1 s';
+    new.queue := coalesce(own, _facts) ->> 'queue';
+    new.details := _details;
+    new.meta := _meta;
+    -- Most states are the first of their task, and the statement below takes longer to start than this one to run.
+    INSERT INTO @schema@.result VALUES (new.*) ON CONFLICT DO NOTHING;
+    IF FOUND THEN
+        RETURN new.id;
+    END IF;
+    INSERT INTO @schema@.result AS old VALUES (new.*)
     ON CONFLICT (id) DO UPDATE SET
         stored_at = excluded.stored_at, expires_at = excluded.expires_at, sent_at = coalesce(excluded.sent_at, old.sent_at),
         started_at = coalesce(excluded.started_at, old.started_at), state = excluded.state, queue = coalesce(excluded.queue, old.queue),
@@ -49,16 +60,16 @@ BEGIN
     WHERE (old.state = 'SUCCESS'
         OR (excluded.state = 'RETRY' OR _facts ? 'is_delayed') AND @schema@.is_final(old.state) AND NOT @schema@.is_final(excluded.state)
     ) IS NOT TRUE OR @schema@.has_expired(old);
+    RETURN new.id;
 END
 $$;
 
-CREATE OR REPLACE FUNCTION @schema@.write(_facts jsonb, _envelope bytea, _body bytea, _run jsonb) RETURNS void LANGUAGE plpgsql AS $$
+-- Makes a write of any other kind.
+CREATE OR REPLACE FUNCTION @schema@.write(_facts jsonb, _envelope bytea, _body bytea) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     key text := @schema@.id_key(_facts ->> 'id');
 BEGIN
     CASE _facts ->> 'write'
-    WHEN 'state' THEN
-        PERFORM @schema@.write_state(key, _facts, _envelope, _body, _run);
     WHEN 'part' THEN
         PERFORM @schema@.count_part(@schema@.id_key(_facts ->> 'chord'), key, _facts, _body);
     WHEN 'start' THEN
@@ -99,16 +110,16 @@ $$;
 CREATE OR REPLACE PROCEDURE @schema@.store_all(_writes text, _bytes bytea, INOUT completed text[] DEFAULT NULL) LANGUAGE plpgsql AS $$
 DECLARE
     writes jsonb := _writes;
-    has_parts boolean := writes @> '[{"write": "part"}]';
+    may_complete boolean;
     stored record;
 BEGIN
     CALL @schema@.sweep_if_due();
     CALL @schema@.next_transaction(true);
-    IF has_parts THEN
-        PERFORM @schema@.lock_chords(writes);
+    IF writes @> '[{"write": "part"}]' THEN
+        may_complete := @schema@.lock_chords(writes);
     END IF;
     stored := @schema@.apply_batch(writes, _bytes, NULL);
-    completed := CASE WHEN has_parts THEN @schema@.completed_chords(writes) ELSE '{}' END;
+    completed := CASE WHEN may_complete THEN @schema@.completed_chords(writes) ELSE '{}' END;
     CALL @schema@.commit_and_wake_all(@schema@.wakeup_names(stored.urgent), stored.results);
 END
 $$;
