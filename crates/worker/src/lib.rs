@@ -86,7 +86,9 @@ pub use observe::events::{Dispatcher, Observer};
 pub use observe::spans;
 pub use publish::{Call, CallOptions, Expires, Producer, Router, canvas};
 pub use request::revokes::{Revocation, Revokes};
-pub use request::{Committer, Origin, Outcome, Progress, Request, RequestInfo, Settlement, Stage, Start, TaskEntry};
+pub use request::{
+    Committer, Origin, Outcome, Progress, Request, RequestInfo, Settlement, Stage, Start, TaskEntry,
+};
 pub use settings::autoscale::Autoscale;
 pub use settings::producer::ProducerSettings;
 pub use settings::recovery::RecoverySettings;

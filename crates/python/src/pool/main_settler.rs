@@ -126,7 +126,8 @@ impl MainSettler {
             None => "the broker's database does not have the results".to_owned(),
         };
         let exception = format!("OperationalError({})", repr::value(&refusal.into()));
-        self.settle(held, Unfinished::Internal(exception, String::new())).await;
+        // Boxed, so that the future of each success stays small.
+        Box::pin(self.settle(held, Unfinished::Internal(exception, String::new()))).await;
         None
     }
 

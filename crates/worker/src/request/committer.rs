@@ -99,7 +99,8 @@ impl Committer {
     /// The same for an executor that does not run the end in the outbox. Returns `None` if a shutdown has given it up. A
     /// late task then returns to its queue, and another worker fails an early one.
     pub async fn commit_in_slot(&self, outbox: &Outbox, end: &End) -> Option<Result<Verdict, Error>> {
-        let verdict = outbox.in_slot(self.commit(outbox, end)).await;
+        // Boxed, because each future around it would hold and move a copy.
+        let verdict = outbox.in_slot(Box::pin(self.commit(outbox, end))).await;
         if verdict.is_none() {
             self.is_given_up.store(true, Relaxed);
             if !self.info.policy.acks_late {

@@ -35,7 +35,7 @@ settings! {
         result_expires: Option<Duration> = Some(Duration::from_secs(24 * 60 * 60)), App;
         /// Serializer of results: `json`, `msgpack` or `yaml`.
         result_serializer: String = "json".to_owned(), App;
-        /// Compression of results in Redis, by the names that `task_compression` takes. Celery 5.7 and newer can read
+        /// Compression of results in Redis and PostgreSQL, by the names that `task_compression` takes. Celery 5.7 and newer can read
         /// such results.
         result_compression: Option<String> = None, App;
         /// Serializers of the results that are read; none means those of `accept_content`.
@@ -228,7 +228,7 @@ settings! {
         /// A task is dead-lettered after it has crashed this many pool processes; none means no limit.
         celeriac_max_deliveries: Option<u32> = None => max_deliveries, Celeriac
             "see [dead workers](../guides/dead-workers.md#poison-tasks)" only Python;
-        /// Replace slow functions of Celery in the processes that run tasks; none follows `celeriac_delivery`.
+        /// Replace slow functions of Celery in the processes that run or send tasks; none follows `celeriac_delivery`.
         celeriac_fast_paths: Option<bool> = None, Celeriac "see [fast paths](fast-paths.md)" only Python;
         /// Let the writes of a task's end wait for their server; none follows `celeriac_delivery`.
         celeriac_hold_results: Option<bool> = None, Celeriac "see [writes](writes.md)" only Python;

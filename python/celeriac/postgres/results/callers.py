@@ -14,8 +14,9 @@ from typing import Any
 from celery import states
 from celery.backends.base import SyncBackendMixin
 from celery.exceptions import TimeoutError
-from celery.result import ResultSet
+from celery.result import AsyncResult, ResultSet
 
+from ...compat.patch import replace_once
 from . import errors
 from .errors import Unreachable
 from .keys import key_of
@@ -117,6 +118,23 @@ class Waiting(SyncBackendMixin):
                         return
         if timeout is not None and timeout < limit:
             raise TimeoutError("The operation timed out.")
+
+
+def maybe_throw(group: Any, callback: Any = None, propagate: bool = True) -> None:
+    """Reads the members at once. `get()` of a chord asks this again and again, and Celery would read each by itself."""
+    members = [] if callback else [one for one in group.results if isinstance(one, AsyncResult) and not one._cache]
+    backend = members[0].backend if members else None
+    if not isinstance(backend, Waiting):
+        return celerys_maybe_throw(group, callback, propagate)  # type: ignore[no-any-return]
+    members = [one for one in members if one.backend is backend]
+    deque(backend.fill(members, None, {"max_iterations": 1}), maxlen=0)
+    unfinished = {id(one) for one in members if not one._cache}
+    for one in group.results:
+        if id(one) not in unfinished:
+            one.maybe_throw(propagate=propagate)
+
+
+celerys_maybe_throw = replace_once(ResultSet, maybe_throw)
 
 
 def members_of(results: Iterable[Any]) -> Iterator[Any]:
