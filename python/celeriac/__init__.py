@@ -7,9 +7,9 @@ from .broadcasts import install as _declare_broadcasts
 from .celerys_worker import install as _await_coroutines
 from .confirmed_calls import install as _confirm_calls
 from .django_tests import install as _follow_tests
+from .group_senders import install as _batch_workflows
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
-from .postgres.batches.workflows import install as _batch_workflows
 from .privacy import install as _keep_secrets
 
 __version__ = "0.7.0"

@@ -23,12 +23,13 @@
 //! | `state` | what all of these share: the scheduler, `requests` and `processes` |
 //! | `unconfirmed` | holds tasks whose results are on their way to the store; `look_up` asks for overdue ones |
 //! | `settle` | acknowledges, counts and sends events |
-//! | `main_settler` | has the main process store what no child could (`unfinished`), and limits `fatal_delivery`s |
+//! | `main_settler` | has the main process store what no child could (`unfinished`, `decisions`), and limits `fatal_delivery`s |
 //! | `backend` | stores what the worker itself decides about a task |
 
 mod announced;
 mod backend;
 mod child_tracker;
+mod decisions;
 mod driver;
 mod exit_status;
 mod fatal_delivery;

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from .own_settings import own_flag, own_setting
+
 
 class Policy(NamedTuple):
     is_adaptive: bool = False
@@ -27,3 +29,9 @@ def of(app: Any) -> Policy:
 def adopt(app: Any, rules: dict[str, bool]) -> None:
     global _newest
     app.celeriac_policy = _newest = Policy(*(rules[name] for name in Policy._fields))
+
+
+def allows_fast_paths(app: Any) -> bool:
+    """It reads the settings too, because outside of a worker no messenger has resolved the policy."""
+    default = own_setting(app, "celeriac_delivery") != "celery"
+    return of(app).has_fast_paths and own_flag(app, "celeriac_fast_paths", default)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from .. import wire
 from ..compat import installed, policy
-from ..compat.own_settings import own_flag, own_setting
 from ..compat.patch import Unavailable
 from ..compat.private_names import FAST_PATHS, Feature
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings, stacks
@@ -88,14 +87,8 @@ def install_for_sender(app: Any) -> None:
     for name, install_one in ("repr", reprs.install), ("publishing", publishing.skip_declared):
         with suppress(Exception):  # as in `install`
             require_allowed(app, name)
-            if is_allowed_for_sender(app):
+            if policy.allows_fast_paths(app):
                 install_one(app, FastPath(lambda: None))
-
-
-def is_allowed_for_sender(app: Any) -> bool:
-    """It reads the settings too, because outside of a worker no messenger has resolved the policy."""
-    default = own_setting(app, "celeriac_delivery") != "celery"
-    return policy.of(app).has_fast_paths and own_flag(app, "celeriac_fast_paths", default)
 
 
 def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:

@@ -5,6 +5,7 @@ mod lanes;
 mod list;
 mod memory;
 mod passing;
+mod permits;
 mod rates;
 mod schema;
 mod sources;

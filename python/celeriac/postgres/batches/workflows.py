@@ -6,15 +6,11 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from ...compat import imports
+from ...compat import imports, policy
 from ...compat.patch import wrap
 from . import worker
 from .callers import MEMBERS, Members, change_producer, is_overridden, note_first_step, note_members
 from .writes import announcement
-
-
-def install() -> None:
-    imports.install({"celery.canvas": change_canvas})
 
 
 def change_canvas(module: Any) -> None:
@@ -35,9 +31,6 @@ def send_group(original: Any, group: Any, /, *args: Any, **options: Any) -> Any:
     send = partial(original, group, *args, **options)
     if not applies(app := group.app):
         return send()
-    from ...fast import install_for_sender
-
-    install_for_sender(app)
     return in_batches(app, group, send, is_group=True)
 
 
@@ -97,10 +90,8 @@ def in_batches(app: Any, workflow: Any, send: Callable[[], Any], is_group: bool 
 
 def members_for(app: Any) -> Members | None:
     """It is `None` if each of the app's messages needs a commit of its own."""
-    from ...fast import is_allowed_for_sender
-
     has_own_send = is_overridden(app, "send_task") or is_overridden(app.amqp, "send_task_message")
-    if has_own_send or not is_allowed_for_sender(app):
+    if has_own_send or not policy.allows_fast_paths(app):
         return None
     imports.install({"kombu.messaging": change_producer})
     return Members()

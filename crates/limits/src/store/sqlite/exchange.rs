@@ -19,6 +19,7 @@ use rusqlite::{Connection, Result, TransactionBehavior, params};
 
 use super::lanes::{Lanes, Next, Ready};
 use super::list::backlogs;
+use super::permits::{Entry, Step};
 use super::schema::{Clock, Statements};
 use super::sources;
 use super::unique::{Locks, runner_of};
@@ -52,34 +53,6 @@ pub(super) fn run(
     db.change(sql, params![clock.wall, clock.now, clock.lease, lanes.serial.get()])?;
     db.commit()?;
     Ok(reply)
-}
-
-struct Step<'a> {
-    db: &'a Connection,
-    lanes: Lanes<'a>,
-    locks: Locks<'a>,
-    now: f64,
-    sender: &'a Sender,
-    reply: Reply,
-}
-
-struct Entry {
-    id: String,
-    task_id: String,
-    source: String,
-    lane: String,
-    rate: String,
-    unique: Option<String>,
-    /// When it was stored.
-    since: f64,
-    /// For how long a worker had it before that.
-    age: f64,
-    permit: Option<String>,
-    is_redelivered: bool,
-    /// Whether it gives up its unique key when it is taken: it is unique until started, or has expired.
-    unlocks: bool,
-    /// False once it is acknowledged, after which it cannot return to its lane.
-    has_message: bool,
 }
 
 impl Step<'_> {
@@ -141,65 +114,6 @@ impl Step<'_> {
         if request.leaves { self.dismiss(&self.sender.id) } else { Ok(()) }
     }
 
-    fn entry(&self, id: &str) -> Result<Option<Entry>> {
-        let sql = "SELECT task_id, source, lane, rate, unique_key, since, age, permit, redelivered,
-                          until_started OR coalesce(expires <= ?2, 0), typeof(message) = 'blob'
-                   FROM celeriac_limit_entry WHERE id = ?1";
-        self.db.one(sql, params![id, self.now], |row| {
-            Ok(Entry {
-                id: id.to_owned(),
-                task_id: row.get(0)?,
-                source: row.get(1)?,
-                lane: row.get(2)?,
-                rate: row.get(3)?,
-                unique: row.get(4)?,
-                since: row.get(5)?,
-                age: row.get(6)?,
-                permit: row.get(7)?,
-                is_redelivered: row.get(8)?,
-                unlocks: row.get(9)?,
-                has_message: row.get(10)?,
-            })
-        })
-    }
-
-    /// A client's permits, each in the state that applies if the client is gone.
-    fn holds(&self, client: &str) -> Result<Vec<Hold>> {
-        self.db.all("SELECT id, entry, lane FROM celeriac_limit_permit WHERE client = ?1", [client], |row| {
-            Ok(Hold {
-                permit: row.get(0)?,
-                entry: row.get(1)?,
-                lane: row.get(2)?,
-                state: HoldState::Requeued,
-            })
-        })
-    }
-
-    /// Gives the sender a permit, and with it the entry if that waits.
-    fn grant(&self, hold: &Hold, entry: Option<&Entry>) -> Result<()> {
-        let sql = "INSERT OR IGNORE INTO celeriac_limit_permit VALUES (?1, ?2, ?3, ?4)";
-        self.db.change(sql, [&hold.permit, &self.sender.id, &hold.entry, &hold.lane])?;
-        if let Some(entry) = entry.filter(|entry| entry.permit.is_none()) {
-            if entry.lane != hold.lane {
-                self.lanes.shift(&entry.id, &entry.source, &entry.lane, &hold.lane)?;
-            }
-            let sql = "UPDATE celeriac_limit_entry SET permit = ?2, worker = ?3, started = ?4,
-                       unique_key = coalesce(unique_key, (SELECT key FROM celeriac_limit_lock WHERE entry = ?1)) WHERE id = ?1";
-            self.db.change(sql, params![entry.id, hold.permit, self.sender.hostname, self.now])?;
-            self.lanes.count(&entry.source, &hold.lane, /* waiting */ -1, /* running */ 1)?;
-            if entry.unlocks {
-                self.locks.unlock(&entry.id)?;
-            }
-        }
-        self.lanes.place(&hold.lane, false)
-    }
-
-    /// Records the id of a message or a delivery, so that a repeated offer is recognized.
-    fn remember(&self, id: &str) -> Result<()> {
-        let sql = "INSERT OR REPLACE INTO celeriac_limit_stored (id, at) VALUES (?1, ?2)";
-        self.db.change(sql, params![id, self.now]).map(drop)
-    }
-
     fn is_known(&self, id: &str) -> Result<bool> {
         let sql = "SELECT 1 FROM celeriac_limit_stored WHERE id = ?1 UNION ALL SELECT 1 FROM celeriac_limit_entry WHERE id = ?1";
         self.db.exists(sql, [id])
@@ -223,82 +137,6 @@ impl Step<'_> {
             origin: None,
             message,
         });
-        Ok(())
-    }
-
-    /// Deletes an entry that has ended. Its id is remembered, unless it is `Removed` so that it can be stored anew.
-    fn finish(&self, entry: &Entry, state: HoldState) -> Result<()> {
-        self.locks.end(&entry.id, &entry.task_id, state)?;
-        self.db.change("DELETE FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
-        self.lanes.count(&entry.source, &entry.lane, /* waiting */ 0, /* running */ -1)?;
-        if state == HoldState::Removed {
-            self.db.change("DELETE FROM celeriac_limit_stored WHERE id = ?1", [&entry.id])?;
-        } else {
-            self.remember(&entry.id)?;
-        }
-        Ok(())
-    }
-
-    /// Ends a permit. Its entry returns to its lane or is deleted, as [`HoldState`] describes for each state.
-    fn release(&self, hold: &Hold) -> Result<()> {
-        use HoldState::{HandedOver, Requeued, Returned, Skipped};
-        self.db.change("DELETE FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
-        if let Some(entry) =
-            self.entry(&hold.entry)?.filter(|entry| entry.permit.as_ref() == Some(&hold.permit))
-        {
-            if matches!(hold.state, Skipped | Returned | HandedOver) {
-                self.lanes.refund(&entry.id)?;
-            }
-            if matches!(hold.state, Returned | Requeued | HandedOver) && entry.has_message {
-                let sql = "UPDATE celeriac_limit_entry SET permit = NULL, worker = NULL, started = NULL, charged = NULL,
-                           redelivered = redelivered OR ?2 WHERE id = ?1";
-                self.db.change(sql, params![entry.id, hold.state != Returned])?;
-                if hold.state == HandedOver {
-                    self.db.change(
-                        "UPDATE celeriac_limit_entry SET expires = NULL WHERE id = ?1",
-                        [&entry.id],
-                    )?;
-                    self.db.change(
-                        "UPDATE celeriac_limit_lock SET expires = NULL WHERE entry = ?1",
-                        [&entry.id],
-                    )?;
-                }
-                self.lanes.count(&entry.source, &entry.lane, /* waiting */ 1, /* running */ -1)?;
-            } else {
-                self.finish(&entry, hold.state)?;
-            }
-            entry.unique.iter().try_for_each(|unique| self.lanes.place(unique, true))?;
-        }
-        self.lanes.place(&hold.lane, true)
-    }
-
-    /// Removes a client, and requeues its entries.
-    fn dismiss(&self, client: &str) -> Result<()> {
-        self.holds(client)?.iter().try_for_each(|hold| self.release(hold))?;
-        self.db.change("DELETE FROM celeriac_limit_client WHERE id = ?1", [client]).map(drop)
-    }
-
-    /// Applies the state that the sender reports for a permit. One that the store lacks is restored first.
-    fn report(&mut self, hold: &Hold) -> Result<()> {
-        let entry = self.entry(&hold.entry)?;
-        let has_permit =
-            self.db.exists("SELECT 1 FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
-        if !has_permit || entry.as_ref().is_some_and(|entry| entry.permit.is_none()) {
-            self.grant(hold, entry.as_ref())?;
-        }
-        if hold.state.is_final() {
-            return self.release(hold);
-        }
-        match entry {
-            Some(Entry { permit: Some(permit), .. }) if permit != hold.permit => {
-                self.reply.lost.push(hold.permit.clone())
-            }
-            Some(Entry { has_message: true, .. }) if hold.state == HoldState::Acknowledged => {
-                self.db
-                    .change("UPDATE celeriac_limit_entry SET message = NULL WHERE id = ?1", [&hold.entry])?;
-            }
-            _ => {}
-        }
         Ok(())
     }
 

@@ -74,6 +74,7 @@ CREATE OR REPLACE FUNCTION @schema@.apply_ends(
 ) LANGUAGE plpgsql AS $$
 DECLARE
     one jsonb;
+    facts jsonb;
     start integer := 1;
     may_complete boolean := false;
     acknowledged bigint[];
@@ -114,7 +115,13 @@ BEGIN
             END IF;
         END IF;
         obstacles := obstacles || obstacle;
-        IF obstacle IS NULL THEN
+        IF obstacle IS NULL AND jsonb_array_length(one -> 'writes') = 1 AND one -> 'writes' -> 0 ? 'state' THEN
+            -- Most ends are only a result, for which this saves a fifth of the time.
+            facts := one -> 'writes' -> 0;
+            results := results || @schema@.write_state(
+                facts, substr(_bytes, start, (facts -> 'envelope')::integer),
+                substr(_bytes, start + (facts -> 'envelope')::integer, (facts -> 'body')::integer), one);
+        ELSIF obstacle IS NULL THEN
             applied := @schema@.apply_batch(one -> 'writes', substr(_bytes, start, (one -> 'bytes')::integer), one);
             -- As in Celery, an errback that cannot be sent leaves its task failed.
             IF -1 = ANY (applied.copies) AND NOT one ? 'has_failed' THEN
