@@ -265,6 +265,12 @@ class Chords(Results):
         self.assertEqual(self.sent.call_args_list, [mock.call([0, 1])] * 2)
         self.assertEqual(self.sql("SELECT id FROM @.chord_part UNION SELECT task_id FROM @.message"), [])
 
+    def test_parts_with_one_id_count_by_their_indexes(self):
+        self.begin(2)
+        for index in 1, 0:
+            self.backend.on_chord_part_return(Context(vars(self.request(index)), id="same"), "SUCCESS", index)
+        self.sent.assert_called_once_with([0, 1])
+
     def test_a_last_part_that_finds_its_chord_done_sends_nothing(self):
         self.begin(1)
         self.end(0, 0)

@@ -28,7 +28,18 @@ async fn of_parts_in_one_commit_only_the_last_gets_the_header() {
     let headers = try_join_all(parts.iter().map(|part| store.chord_part(part))).await.unwrap();
     let headers: Vec<_> = headers.iter().map(|header| header.as_ref().map(ids)).collect();
     assert_eq!(headers, [Some(vec!["a", "b", "c"]), None, None]);
-    assert_eq!(site.sql("SELECT last_part FROM celeriac.chord"), "b");
+    assert_eq!(site.sql("SELECT last_part FROM celeriac.chord"), "b/1");
+}
+
+#[tokio::test]
+async fn parts_with_one_id_count_by_their_indexes() {
+    let site = Site::default();
+    let (store, null) = (site.store(), &Value::Null);
+    store.set_chord_size("group", 2).await.unwrap();
+    assert_eq!(store.chord_part(&part("group", "a", 0, null)).await, Ok(None));
+    let last = part("group", "a", 1, null);
+    assert_eq!(ids(&store.chord_header("group", &[part("group", "a", 1, null)]).await.unwrap()), ["a", "a"]);
+    assert_eq!(ids(&store.chord_part(&last).await.unwrap().unwrap()), ["a", "a"]);
 }
 
 #[tokio::test]

@@ -205,8 +205,9 @@ class Backend(Waiting, BaseBackend):
             return
         meta = {"task_id": bytes_to_str(request.id), "status": state, "result": self.encode_result(result, state)}
         chord, index = key_of(request.group), getattr(request, "group_index", None)
-        part = self.chord_row("part", request.id, meta, chord=chord, index=index if type(index) is int else None)
-        if chord in self.write(part):
+        index = index if type(index) is int else None
+        key = request.id if index is None else f"{key_of(request.id)}/{index}"
+        if chord in self.write(self.chord_row("part", key, meta, chord=chord, index=index)):
             self.complete_chord(request, [])
 
     def complete_chord(self, request: Any, uncounted: list[Outgoing]) -> None:

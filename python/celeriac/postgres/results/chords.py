@@ -33,28 +33,29 @@ def read_header(backend: Any, chord: str) -> Header:
     return Header([] if has_pages and any(backend.call(IS_DONE, chord)) else parts, saved)
 
 
-def outcomes_of(backend: Any, header: Header, chord: str, uncounted: Iterable[Outgoing]) -> dict[str, dict[str, Any]]:
-    """The dict of each part by its task's id, in the order of the header."""
+def outcomes_of(backend: Any, header: Header, chord: str, uncounted: Iterable[Outgoing]) -> list[dict[str, Any]]:
+    """The dict of each part, in the order of the header."""
     own = [(row.facts.get("index"), row.body) for row in uncounted if row.facts.get("chord") == chord]
-    found: dict[str, tuple[float, dict[str, Any]]] = {}
+    found: dict[tuple[float, str], dict[str, Any]] = {}
     for place, encoded in (*header.parts, *own):
         meta = backend.decode_result(encoded)
-        found.setdefault(text_of(meta["task_id"]), (math.inf if place is None else place, meta))
-    return {key: found[key][1] for key in sorted(found, key=lambda key: (found[key][0], key))}
+        found.setdefault((math.inf if place is None else place, text_of(meta["task_id"])), meta)
+    return [found[key] for key in sorted(found)]
 
 
-def join_flat(outcomes: dict[str, dict[str, Any]]) -> list[Any]:
-    for meta in outcomes.values():
+def join_flat(outcomes: list[dict[str, Any]]) -> list[Any]:
+    for meta in outcomes:
         if meta["status"] in states.PROPAGATE_STATES:
             error = ChordError(f"Dependency {meta['task_id']} raised {meta['result']!r}")
             error.__cause__ = meta["result"] if isinstance(meta["result"], Exception) else None
             raise error
-    return [meta["result"] for meta in outcomes.values()]
+    return [meta["result"] for meta in outcomes]
 
 
-def join_nested(backend: Any, saved: bytes, outcomes: dict[str, dict[str, Any]]) -> Any:
+def join_nested(backend: Any, saved: bytes, parts: list[dict[str, Any]]) -> Any:
     """Raises the exception of a member that has failed. The store may not have the results of the parts yet."""
     group = backend.decode(saved)["result"]
+    outcomes = {text_of(meta["task_id"]): meta for meta in parts}
     ids = list(ids_in(group))
     for key in ids:
         if key in outcomes:

@@ -38,8 +38,8 @@ pub(super) async fn read(
             break;
         }
     }
-    let mut ids: HashSet<_> = parts.iter().map(|(_, meta)| meta.id.as_str()).collect();
-    let further: Vec<_> = uncounted.iter().filter(|part| ids.insert(part.id)).collect();
+    let mut known: HashSet<_> = parts.iter().map(|(place, meta)| (*place, meta.id.as_str())).collect();
+    let further: Vec<_> = uncounted.iter().filter(|part| known.insert((part.position(), part.id))).collect();
     parts.extend(further.into_iter().map(|part| (part.position(), part.meta())));
     parts.sort_by(|(one, first), (other, second)| (one, &first.id).cmp(&(other, &second.id)));
     let saved = saved.map(|data| groups::decode(settings, group, data)).transpose()?;

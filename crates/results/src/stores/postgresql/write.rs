@@ -12,9 +12,9 @@ use crate::{ChordPart, Details, Error, Report, Settings};
 const MAX_SIZE: usize = 512 << 20;
 
 pub(super) struct Write {
-    /// The task or group that it is about.
+    /// The task, group or part that it is about.
     pub(super) id: String,
-    /// The chord in which it counts that task.
+    /// The chord in which it counts that part.
     pub(super) chord: Option<String>,
     /// A batch with only this write.
     pub(super) batch: Batch,
@@ -71,7 +71,8 @@ impl Write {
             ("result", part.result.clone()),
         ];
         let body = settings.encode_value(part.id, &Value::Map(Map::from_iter(fields)))?;
-        Ok(Write { chord: Some(chord), ..Self::new("part", part.id, facts, &[], &body)? })
+        let id = part.index.map_or_else(|| part.id.to_owned(), |index| format!("{}/{index}", part.id));
+        Ok(Write { chord: Some(chord), ..Self::new("part", &id, facts, &[], &body)? })
     }
 
     pub(super) fn chord_done(group: &str, settings: &Settings) -> Result<Self, Error> {

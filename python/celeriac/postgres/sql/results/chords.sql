@@ -1,5 +1,6 @@
--- A chord counts the *parts* of its header that have ended, each id once. It is complete when they are as many as its size and
--- the parts that tasks have added. Only its last part sends the body, and does so again if it is redelivered before the chord is *done*.
+-- A chord counts the *parts* of its header that have ended, each id once. Parts can share a task's id, so that of a part is
+-- TASK/INDEX if it has an index. The chord is complete when they are as many as its size and the parts that tasks have added.
+-- Only its last part sends the body, and does so again if it is redelivered before the chord is *done*.
 -- A chord that is done keeps its row for a while, so that a part which comes again counts for nothing.
 
 -- An open chord outlasts any result, because its parts may wait for long.
