@@ -88,7 +88,8 @@ fn run_files(options: &Options<'_>, args: &[&str]) -> Result<()> {
     let postgres = (options.has_postgres_broker || options.has_postgres_store).then(Postgres::start);
     let rabbitmq = (!options.has_postgres_broker).then(RabbitMq::start);
     let database = postgres.as_ref().map(|postgres| postgres.url("postgres")).unwrap_or_default();
-    let broker = rabbitmq.as_ref().map_or(database.clone(), RabbitMq::url);
+    // One test sends a priority, which this broker refuses until the app states their order.
+    let broker = rabbitmq.as_ref().map_or(format!("{database}?priority_order=highest_first"), RabbitMq::url);
     let backend = if options.has_postgres_store { database } else { redis.url(0) };
     let plugins = if postgres.is_some() { &["-p", "celeriac.postgres"][..] } else { &[] };
     let mut left_out = LEFT_OUT.to_vec();
