@@ -13,7 +13,7 @@ from celery import canvas
 from celery._state import _task_stack
 
 from ..compat.patch import replace_once
-from ..postgres.results.backend import key_of
+from ..postgres.results.keys import key_of
 from . import ending, hooks
 from .commit import Commit
 

@@ -125,7 +125,10 @@ fn a_step_that_can_never_be_sent_fails_its_task() {
 #[test]
 fn a_replacement_is_sent_once_although_its_task_runs_again() {
     let project = project();
-    let keep = "CREATE RULE keep AS ON DELETE TO celeriac.message WHERE OLD.task_id = 'a' AND NOT OLD.is_redelivered DO INSTEAD NOTHING";
+    let keep = "
+        CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER keep BEFORE DELETE ON celeriac.message FOR EACH ROW
+            WHEN (OLD.task_id = 'a' AND NOT OLD.is_redelivered) EXECUTE FUNCTION keep()";
     sql(&project, keep);
     let worker = worker(&project, "one@h");
     project.in_app("swap.apply_async(task_id='a')");
