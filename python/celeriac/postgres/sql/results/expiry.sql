@@ -71,7 +71,8 @@ $$;
 
 -- A part of the sweep. Each statement takes a bounded amount, and the rows that stay get a later time. It returns whether it is
 -- *behind*: a portion was full, so more may have expired.
-CREATE OR REPLACE FUNCTION @schema@.delete_expired_results() RETURNS boolean LANGUAGE plpgsql AS $$
+-- It gives up during the maintenance of a table, because the sweep holds locks on others.
+CREATE OR REPLACE FUNCTION @schema@.delete_expired_results() RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
 DECLARE
     expired refcursor;
     due tid[];
@@ -111,6 +112,8 @@ BEGIN
             AND process NOT IN (SELECT process FROM @schema@.owner WHERE process IS NOT NULL)
         LIMIT 10000 FOR UPDATE SKIP LOCKED));
     RETURN is_behind OR is_full;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN false;
 END
 $$;
 
