@@ -24,6 +24,7 @@ MODULES = (
     "compat/limit_options.py",
     "compat/own_settings.py",
     "compat/patch.py",
+    "compat/policy.py",
     "compat/signatures.py",
     "django_tests.py",
     "kept_revokes.py",

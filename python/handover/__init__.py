@@ -7,6 +7,7 @@ from .broadcasts import install as _declare_broadcasts
 from .celerys_worker import install as _await_coroutines
 from .confirmed_calls import install as _confirm_calls
 from .django_tests import install as _follow_tests
+from .group_senders import install as _batch_workflows
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
@@ -17,6 +18,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 # Each of these patches Celery, kombu or Django, now or when that library is imported.
 _add_postgres()
 _await_coroutines()
+_batch_workflows()
 _confirm_calls()
 _declare_broadcasts()
 _follow_tests()
