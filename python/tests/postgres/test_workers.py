@@ -29,7 +29,7 @@ class Workers(Case):
 
     def test_the_built_in_package_installs_the_schema(self):
         self.assertEqual(self.start(CELERIAC, "purge", "-f").wait(DEADLINE), 0, self.log())
-        self.assertEqual(self.sql("SELECT number FROM @.version"), [2])
+        self.assertEqual(self.sql("SELECT number FROM @.version"), [3])
 
     def test_celery_s_discards_what_was_revoked_before_its_start_and_shuts_down_warmly(self):
         app = self.app(self.url(more="-client"))

@@ -104,7 +104,7 @@ mod ci {
         );
 
         site.server.script(&site.database, &site.run("postgres migrate --limits --sql", 0));
-        assert_has(&site.run("postgres migrate --limits", 0), &["Nothing to do", "has version 2"]);
+        assert_has(&site.run("postgres migrate --limits", 0), &["Nothing to do", "has version 3"]);
         let running = site.project.worker(Program::Celeriac, &["-P", "solo"]);
         assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
         stop(&running);
@@ -126,7 +126,7 @@ mod ci {
         );
 
         let migrate = format!("postgres migrate -b {}", site.superuser());
-        assert_has(&site.run(&migrate, 0), &["Installed version 2 of the schema Tasks-1 in postgresql://"]);
+        assert_has(&site.run(&migrate, 0), &["Installed version 3 of the schema Tasks-1 in postgresql://"]);
         assert_has(&site.run(worker, 1), &["permission denied for schema Tasks-1", hint]);
         assert_has(&site.check(1), &["error | rights | the role lacks these permissions in Tasks-1: USAGE"]);
 
@@ -134,7 +134,7 @@ mod ci {
         site.server.script(&site.database, &site.run("postgres migrate --sql", 0));
         let may_read = format!(r#"SELECT has_table_privilege('{}', '"Tasks-1".other', 'SELECT')"#, site.role);
         assert_eq!(site.sql(&may_read), "f");
-        assert_has(&site.check(0), &["ok | schema | Tasks-1 has version 2", "ok | rights"]);
+        assert_has(&site.check(0), &["ok | schema | Tasks-1 has version 3", "ok | rights"]);
         let running = site.project.worker(Program::Celeriac, &["-P", "solo"]);
         assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
         stop(&running);

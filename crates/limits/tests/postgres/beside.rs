@@ -190,8 +190,9 @@ async fn only_the_holder_of_the_permit_ends_a_task_and_only_once() {
     assert_eq!(pair.sql(&lapsed), "unowned");
     assert_eq!(pair.worker.take(1).await, "a1!");
     let holding = end(&pair.worker);
-    let obstacles = [&lapsed, &holding, &holding, &lapsed].map(|end| pair.sql(end));
-    assert_eq!(obstacles, ["unowned", "", "repeated", "repeated"]);
+    let unanswered = holding.replace(r#""is_held""#, r#""is_in_doubt": true, "is_held""#);
+    let obstacles = [&lapsed, &holding, &unanswered, &lapsed].map(|end| pair.sql(end));
+    assert_eq!(obstacles, ["unowned", "", "repeated", "unowned"]);
 
     // The worker dies before it tells the store.
     pair.worker.report("a1", Requeued).await;

@@ -1,6 +1,8 @@
 //! What the sweep deletes, and what it leaves.
 
-use super::{all, store};
+use celeriac_testkit::Postgres;
+
+use super::{all, prepare, store};
 use crate::support::*;
 
 const SWEEP: &str = "SELECT celeriac.delete_expired_results()";
@@ -72,7 +74,9 @@ async fn a_sweep_deletes_about_20_mb_of_each_kind_and_at_least_one_row() {
 
 #[tokio::test]
 async fn a_sweep_reads_none_of_10_000_open_chords() {
-    let database = store().await;
+    // On the shared server, the transactions of other tests would keep the old versions of the rows.
+    let server = Postgres::start();
+    let database = prepare(Database::on(&server)).await;
     database.sql(
         "INSERT INTO celeriac.chord (id, expires_at) SELECT n, celeriac.open_until('{}') FROM generate_series(1, 10000) AS n;
         INSERT INTO celeriac.chord_part SELECT id, id, 0, '' FROM celeriac.chord;
