@@ -7,7 +7,8 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
+from importlib.util import find_spec
+from unittest import mock, skipUnless
 
 import celeriac.aio
 from celeriac.check.store import examine_store
@@ -221,6 +222,7 @@ class Waits(Results):
         app.backend.mark_as_done("a", 7)
         self.assertEqual(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), 7)
 
+    @skipUnless(find_spec("gevent"), "needs gevent")
     def test_greenlets_wait_together(self):
         variables = {**os.environ, "PYTHONPATH": str(HERE.parents[1])}
         subprocess.run([sys.executable, HERE / "green_caller.py", self.url()], env=variables, check=True)
