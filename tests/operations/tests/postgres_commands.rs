@@ -139,11 +139,11 @@ mod ci {
         assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
         stop(&running);
 
-        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 3 AS number, 1 AS oldest_client"#);
-        assert_has(&site.run("postgres migrate", 0), &["Nothing to do", "has version 3"]);
-        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 3 AS number, 3 AS oldest_client"#);
-        assert_has(&site.run("postgres migrate", 1), &["has version 3, which is too new"]);
-        assert_has(&site.check(1), &["error | schema | its schema Tasks-1 has version 3, which is too new"]);
+        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 1 AS oldest_client"#);
+        assert_has(&site.run("postgres migrate", 0), &["Nothing to do", "has version 4"]);
+        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 4 AS oldest_client"#);
+        assert_has(&site.run("postgres migrate", 1), &["has version 4, which is too new"]);
+        assert_has(&site.check(1), &["error | schema | its schema Tasks-1 has version 4, which is too new"]);
     }
 }
 
