@@ -19,6 +19,7 @@ from celery.utils.saferepr import saferepr
 from ..answers import StoredAsRevoked
 from ..messenger import sends, worker_page
 from ..versions import ignores_result
+from .hooks import OF_SUCCESS
 from .reachability import can_be_asked
 
 #: The header of a chain's step or a chord's body that may have been sent before.
@@ -131,7 +132,9 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
     needs_arrival = is_redelivered(request) and not sends.are_durable(task.app)
-    if meta := success(task, task_id, chain[-1] if chain else None, needs_arrival):
+    # The hooks follow the stored success, so that does not prove that they have ended.
+    may_owe_hooks = task.acks_late and is_redelivered(request) and OF_SUCCESS.follow(task)
+    if not may_owe_hooks and (meta := success(task, task_id, chain[-1] if chain else None, needs_arrival)):
         trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
         return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0  # failed, value, run time
     # An earlier run may have sent the next step if this task is acknowledged after its run, or is a copy itself.

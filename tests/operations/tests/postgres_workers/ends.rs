@@ -96,13 +96,16 @@ fn a_call_by_the_tasks_own_code_is_sent_at_once() {
 fn a_hook_finds_the_result_and_a_kill_during_it_doubles_no_step() {
     let project = project();
     let first = worker(&project, "one@h");
-    project.in_app("(hooked.s().set(task_id='a', link=parked('link')) | parked('b')).delay()");
+    // Only with a random id can a stored success skip a step.
+    let id = "0b0e7ad2-5d1c-4c0a-9a3e-6f1f4b7c2d10";
+    project.in_app(&format!("(hooked.s().set(task_id='{id}', link=parked('link')) | parked('b')).delay()"));
     assert_eq!(project.wait_for_notes("hook", 1), ["SUCCESS"]);
     first.kill();
-    sql(&project, "UPDATE celeriac.message SET owner = NULL, is_redelivered = true WHERE task_id = 'a'");
+    sql(&project, "UPDATE celeriac.message SET owner = NULL, is_redelivered = true WHERE owner IS NOT NULL");
     project.release("hook");
     let second = worker(&project, "two@h");
-    assert_eq!(commit_with(&project, "ack a"), "ack a");
+    let ack = format!("ack {id}");
+    assert_eq!(commit_with(&project, &ack), ack);
     assert_eq!(project.notes("hook").len(), 2);
     assert_eq!(sql(&project, "SELECT count(*) FROM journal WHERE what IN ('send b', 'send link')"), "2");
     stop(&second);
