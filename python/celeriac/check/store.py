@@ -25,7 +25,7 @@ SELECT ARRAY(
     WHERE EXISTS (SELECT FROM pg_proc WHERE pronamespace = own AND NOT has_function_privilege(oid, 'EXECUTE'))
     UNION ALL SELECT string_agg(privilege, ' ' ORDER BY privilege) || ' on ' || relname
     FROM pg_class, unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) AS privilege
-    WHERE relnamespace = own AND relname IN ('result', 'saved_group', 'chord', 'chord_part', 'awaited')
+    WHERE relnamespace = own AND relname IN ('result', 'saved_group', 'chord', 'chord_part', 'awaited', 'replaced_state')
         AND NOT has_table_privilege(oid, privilege)
     GROUP BY relname)
 FROM CAST(to_regnamespace('@schema@') AS oid) AS own"""

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from importlib.util import find_spec
 from unittest import mock, skipUnless
 
@@ -184,6 +185,18 @@ class Waits(Results):
         self.assertEqual(answer.result(DEADLINE), [2])
         self.assertEqual([(meta["status"], meta["result"]) for meta in seen], [("PROGRESS", 1), ("SUCCESS", 2)])
 
+    def test_progress_arrives_whole_and_a_later_wait_goes_on_from_there(self):
+        app, seen = self.stored(), []
+        wait = partial(app.AsyncResult("a").get, on_message=lambda meta: seen.append(meta["result"][0]), timeout=0)
+        for letter, size in ("a", 1), ("b", 9_000_000), ("c", 1):
+            app.backend.store_result("a", letter * size, "PROGRESS")
+        self.assertRaises(TimeoutError, wait)
+        app.backend.store_result("a", "d", "PROGRESS")
+        app.backend.mark_as_done("a", "e")
+        self.assertEqual((wait(), "".join(seen)), ("e", "abccde"))
+        app.backend.forget("a")
+        self.assertEqual(self.sql("SELECT count(*) FROM @.replaced_state"), [0])
+
     def test_a_timeout_ends_each_kind_of_wait(self):
         app = self.stored()
         result = app.AsyncResult("a")
@@ -199,6 +212,15 @@ class Waits(Results):
         self.cut()
         app.backend.mark_as_done("a", 1)
         self.assertEqual(answer.result(DEADLINE), 1)
+
+    def test_a_chord_raises_the_error_of_its_part(self):
+        app = self.stored()
+        body = app.AsyncResult("body", parent=app.GroupResult("g", [app.AsyncResult("a"), app.AsyncResult("b")]))
+        answer = self.later(body.get, interval=1000)
+        eventually(lambda: self.waits(app))
+        app.backend.mark_as_failure("b", KeyError())
+        app.backend.mark_as_failure("body", ChordError())
+        self.assertRaises(KeyError, answer.result, DEADLINE)
 
     def test_a_large_group_is_read_in_windows_and_shows_a_late_member_s_failure(self):
         app, ids = self.stored(), [f"t{number}" for number in range(60)]

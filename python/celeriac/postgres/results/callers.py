@@ -33,7 +33,7 @@ STALL = 2.0
 
 
 class Waiting(SyncBackendMixin):
-    """`interval` only paces `on_interval`. `on_message` may miss a state that is replaced at once."""
+    """`interval` only paces `on_interval`."""
 
     broker: Any
     decode_result: Callable[[bytes], Meta]

@@ -29,8 +29,8 @@ class Waiter:
 
     def __init__(self, keys: Iterable[str], receive: Receiver, only_final: bool = True) -> None:
         self.receive, self.only_final = receive, only_final
-        #: The tasks that have not ended, each with the last dict that was received.
-        self.left: OrderedDict[str, bytes | None] = OrderedDict.fromkeys(keys)
+        #: The tasks that have not ended, each with the time of the last progress that was received.
+        self.left: OrderedDict[str, int | None] = OrderedDict.fromkeys(keys)
         self.turns = self.left.copy()
         self.news_at = self.looked_at = self.due = monotonic()
         self.pause = 0.0
@@ -54,10 +54,14 @@ class Waiter:
             self.turns.move_to_end(key)
         return [*islice(self.left, WINDOW), *others]
 
-    def take(self, keys: list[str], found: dict[str, bytes], ended: set[str], is_notified: bool, waits: int) -> None:
-        """Receives what a look at `keys` has found, and plans the next. `waits` counts those of the process."""
-        news = [key for key in keys if key in found and (key in ended or not self.only_final)]
-        news = [key for key in dict.fromkeys(news) if key in ended or self.left[key] != found[key]]
+    def take_progress(self, key: str, time: int, meta: bytes) -> None:
+        if time > (self.left[key] or 0):  # a look can have a key twice
+            self.left[key], self.news_at = time, monotonic()
+            self.receive(key, meta)
+
+    def take(self, keys: list[str], ended: dict[str, bytes], is_notified: bool, waits: int) -> None:
+        """Receives the ends that a look at `keys` has found, and plans the next. `waits` counts the process's."""
+        news = [key for key in dict.fromkeys(keys) if key in ended]
         now = self.looked_at = monotonic()
         self.news_at = now if news else self.news_at
         shortest = SHORTEST_IF_NOTIFIED if is_notified else SHORTEST
@@ -66,8 +70,5 @@ class Waiter:
         self.pause = max(self.pause, waits * PAUSE_PER_WAIT)
         self.due = now + self.pause
         for key in news:
-            is_repeat, self.left[key] = self.left[key] == found[key], found[key]
-            if not is_repeat:
-                self.receive(key, found[key])
-            if key in ended:
-                del self.left[key], self.turns[key]
+            self.receive(key, ended[key])
+            del self.left[key], self.turns[key]

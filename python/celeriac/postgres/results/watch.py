@@ -12,6 +12,7 @@ from contextlib import suppress
 from time import monotonic
 
 from kombu.utils.compat import detect_environment
+from kombu.utils.functional import LRUCache
 
 from ..errors import Lost, Refused
 from ..link import Link
@@ -20,8 +21,9 @@ from ..waiting import Bell, wait
 from . import errors
 from .waiter import Waiter
 
-READ = "SELECT * FROM @schema@.read_results($1, $2)"
-AWAIT = "CALL @schema@.await_results($1, $2)"
+READ = "SELECT * FROM @schema@.read_results($1, true)"
+AWAIT = "CALL @schema@.await_results($1, true)"
+PROGRESS = "SELECT * FROM @schema@.read_progress($1, $2)"
 #: The thread stays and listens for so long after the last wait, because a caller soon waits again.
 LINGER = 3.0
 #: The server notifies a task for a minute.
@@ -30,6 +32,8 @@ RENEWAL = 45.0
 RETRY, LISTEN_PAUSE = 0.5, 10.0
 #: The most tasks in one call, which other threads' sends have to wait for.
 BATCH = 2000
+#: For so many tasks, a process remembers the last progress that it has received.
+REMEMBERED = 1000
 
 watches: dict[Server, Watch] = {}
 
@@ -46,6 +50,8 @@ class Watch:
         self.bell = Bell()
         #: The keys that have been notified since the thread last looked.
         self.notified: set[str] = set()
+        #: The time of each task's last progress, so that a caller who waits in turns does not get the earlier states again.
+        self.received = LRUCache(REMEMBERED)
         # eventlet lets only one green thread wait for a socket.
         self.listens_at = math.inf if detect_environment() == "eventlet" else -math.inf
 
@@ -73,22 +79,35 @@ class Watch:
             is_new = any(one.notified[0] is not link or one.notified[1] < now for one in small)
             asked = [(one, one.next_keys()) for one in waiters]
             keys = list({key: None for _, some in asked for key in some})
-            found = self.read(AWAIT if is_new else READ, keys, True, deadline)
-            ended = set(found)
-            if running := [key for one, some in asked if not one.only_final for key in some if key not in ended]:
-                found.update(self.read(READ, running, False, deadline))
+            ended = self.read(AWAIT if is_new else READ, keys, deadline)
+            # In this order, no state is missing before a final one.
+            self.follow([(one, key) for one, some in asked if not one.only_final for key in some], deadline)
             for one in small if is_new else ():
                 one.notified = (link, now + RENEWAL)
             for one, some in asked:
-                one.take(some, found, ended, link is not None and one.notified[0] is link, len(self.waiters))
+                one.take(some, ended, link is not None and one.notified[0] is link, len(self.waiters))
 
-    def read(self, sql: str, keys: list[str], only_final: bool, deadline: float) -> dict[str, bytes]:
+    def read(self, sql: str, keys: list[str], deadline: float) -> dict[str, bytes]:
         found: dict[str, bytes] = {}
         while keys:
-            places, metas, is_cut = self.server.call(sql, keys, only_final, deadline=deadline)
+            places, metas, is_cut = self.server.call(sql, keys, deadline=deadline)
             found.update(zip((keys[place - 1] for place in places), metas))
             sql, keys = READ, keys[max(places) :] if is_cut else []
         return found
+
+    def follow(self, tasks: list[tuple[Waiter, str]], deadline: float) -> None:
+        """Gives each wait the new progress of its task. As on Redis, a new wait begins with the last known state."""
+        for one, key in tasks:
+            if one.left[key] is None:
+                one.left[key] = self.received.get(key, 1) - 1
+        is_cut = bool(tasks)
+        while is_cut:
+            keys, after = [key for _, key in tasks], [one.left[key] for one, key in tasks]
+            places, times, metas, is_cut = self.server.call(PROGRESS, keys, after, deadline=deadline)
+            for place, time, meta in zip(places, times, metas):
+                one, key = tasks[place - 1]
+                self.received[key] = time
+                one.take_progress(key, time, meta)
 
     def run(self) -> None:
         while True:

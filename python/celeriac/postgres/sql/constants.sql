@@ -2,7 +2,7 @@
 
 @define version 3
 -- A restore adds the primary keys of these tables after their rows.
-@define tables '{binding, consumer, exchange, ledger, ledger_note, ledger_row, message, owner, queue, revocation, stamp, sweep, transient_message, wakeup, limit_client, limit_clock, limit_entry, limit_known, limit_lane, limit_message, limit_permit, limit_ready, limit_source, awaited, chord, chord_part, pending_revoke, receipt, result, run, saved_group}'::name[]
+@define tables '{binding, consumer, exchange, ledger, ledger_note, ledger_row, message, owner, queue, revocation, stamp, sweep, transient_message, wakeup, limit_client, limit_clock, limit_entry, limit_known, limit_lane, limit_message, limit_permit, limit_ready, limit_source, awaited, chord, chord_part, pending_revoke, receipt, replaced_state, result, run, saved_group}'::name[]
 -- The max_priority of the queues whose lowest priority runs first, and of no others. As on Redis, they have the steps 0 to 9.
 @define lowest_first 254
 @define last_step 9

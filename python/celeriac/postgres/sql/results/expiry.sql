@@ -103,6 +103,11 @@ BEGIN
     DELETE FROM @schema@.receipt AS one WHERE ctid = ANY (due) AND (SELECT true FROM @schema@.message WHERE id = one.id) IS NULL;
     UPDATE @schema@.receipt SET expires_at = later WHERE ctid = ANY (due);
 
+    is_behind := is_behind OR is_full;
+    OPEN expired FOR SELECT ctid, pg_column_size(meta) FROM @schema@.replaced_state WHERE expires_at <= now() FOR UPDATE SKIP LOCKED;
+    SELECT * INTO due, is_full FROM @schema@.first_portion(expired);
+    DELETE FROM @schema@.replaced_state WHERE ctid = ANY (due);
+
     DELETE FROM @schema@.awaited WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM @schema@.awaited WHERE expires_at <= now() LIMIT 50000 FOR UPDATE SKIP LOCKED));
     -- The run of a dead worker's early task is all that tells of it, so it stays for a day.

@@ -21,6 +21,25 @@ BEGIN
 END
 $$;
 
+-- The *progress* of these tasks: their states that are not final, also the replaced ones, the oldest first. Each task has a time in
+-- _after, and each state one in `times`, in microseconds. Only later states count. The rest is as in read_results.
+CREATE OR REPLACE FUNCTION @schema@.read_progress(
+    _ids text[], _after bigint[], OUT places integer[], OUT times bigint[], OUT metas bytea[], OUT is_cut boolean
+) LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+    SELECT coalesce(array_agg(place), '{}'), coalesce(array_agg((extract(epoch FROM stored_at) * 1e6)::bigint), '{}'),
+        coalesce(array_agg(meta), '{}'), coalesce(sum(octet_length(meta)) >= 8e6, false)
+    INTO places, times, metas, is_cut FROM (
+        SELECT place, stored_at, meta, sum(octet_length(meta)) OVER (ORDER BY stored_at ROWS UNBOUNDED PRECEDING) - octet_length(meta) AS earlier
+        FROM unnest(_ids, _after) WITH ORDINALITY AS wanted (name, after, place), LATERAL (
+            SELECT stored_at, meta FROM @schema@.replaced_state WHERE id = @schema@.id_key(name) AND expires_at > now()
+            UNION ALL SELECT stored_at, meta FROM @schema@.result AS one
+            WHERE id = @schema@.id_key(name) AND NOT @schema@.is_final(state) AND NOT @schema@.has_expired(one)
+        ) AS found WHERE stored_at > 'epoch'::timestamptz + after * interval '1 us'
+    ) AS sized WHERE earlier < 8e6;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION @schema@.read_group(_id text) RETURNS bytea LANGUAGE sql SET enable_seqscan = off SET jit = off AS $$
     SELECT meta FROM @schema@.saved_group WHERE id = @schema@.id_key(_id) AND (expires_at <= now()) IS NOT TRUE
 $$;

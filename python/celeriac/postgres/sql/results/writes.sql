@@ -48,6 +48,10 @@ BEGIN
     IF FOUND THEN
         RETURN new.id;
     END IF;
+    INSERT INTO @schema@.replaced_state
+    SELECT id, stored_at, now() + interval '1 min', meta FROM @schema@.result
+    WHERE id = new.id AND NOT @schema@.is_final(state) AND @schema@.task_of(new.id) = new.id
+    ON CONFLICT DO NOTHING;
     INSERT INTO @schema@.result AS old VALUES (new.*)
     ON CONFLICT (id) DO UPDATE SET
         stored_at = excluded.stored_at, expires_at = excluded.expires_at, sent_at = coalesce(excluded.sent_at, old.sent_at),
@@ -88,6 +92,7 @@ BEGIN
         ON CONFLICT DO NOTHING;
     WHEN 'forget' THEN
         DELETE FROM @schema@.result WHERE id = key;
+        DELETE FROM @schema@.replaced_state WHERE id = key;
     WHEN 'failed' THEN
         UPDATE @schema@.result SET facts = _facts - '{write, id}'::text[], envelope = _envelope, body = _body
         WHERE id = key AND state = 'FAILURE';

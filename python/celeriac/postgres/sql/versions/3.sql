@@ -78,6 +78,16 @@ CREATE UNLOGGED TABLE @schema@.awaited (
 ) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
 CREATE INDEX awaited_expiry ON @schema@.awaited (expires_at);
 
+-- A state that was not final, for a minute after another has replaced it. A caller's polls would miss it.
+CREATE UNLOGGED TABLE @schema@.replaced_state (
+    id text COLLATE "C",
+    stored_at timestamptz,
+    expires_at timestamptz NOT NULL,
+    meta bytea NOT NULL,
+    PRIMARY KEY (id, stored_at)
+) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on);
+CREATE INDEX replaced_state_expiry ON @schema@.replaced_state (expires_at);
+
 -- The rest changes the limit store, so it waits for the exchange that is under way.
 PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
 DROP ROUTINE IF EXISTS @schema@.delete_expired, @schema@.enqueue, @schema@.limit_lock_rows;
