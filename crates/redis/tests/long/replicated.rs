@@ -251,8 +251,8 @@ async fn a_cluster_that_moves_loses_nothing() {
         sender.more(200).await;
         let cluster = cluster.clone();
         let moving = tokio::task::spawn_blocking(move || match step {
-            0 => cluster.fail_over(),
-            _ => cluster.move_slot("{celeriac}", cluster.replica(), cluster.other()),
+            0 => cluster.switch_over(),
+            _ => cluster.move_keys(std::time::Duration::from_secs(1)),
         });
         moving.await.unwrap();
     }
@@ -262,6 +262,6 @@ async fn a_cluster_that_moves_loses_nothing() {
     let times = |number: &usize| acknowledged.get(number).copied().unwrap_or(0);
     let wrong: Vec<_> = accepted.iter().filter(|number| times(number) > 1).collect();
     assert!(wrong.is_empty(), "{wrong:?} came again, {doubtful:?} may");
-    // Nothing is left on the first node.
-    until(cluster.owner(), "0", &["DBSIZE"], "0").await;
+    // Nothing is left on another node.
+    until(cluster.other(), "0", &["DBSIZE"], "0").await;
 }

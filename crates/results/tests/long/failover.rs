@@ -60,13 +60,13 @@ async fn stores_follow_the_keys_in_a_cluster() {
     let cluster = Arc::new(RedisCluster::start());
     let stores = stores(&cluster.url(""));
     let moving = cluster.clone();
-    wait_during(&stores, move || moving.fail_over()).await;
+    wait_during(&stores, move || moving.switch_over()).await;
     let moving = cluster.clone();
     let last = wait_during(&stores, move || {
-        moving.move_slot("{celeriac}", moving.replica(), moving.other());
+        moving.move_keys(std::time::Duration::from_secs(1));
     })
     .await;
     let options = r#"{"global_keyprefix": "{celeriac}"}"#;
-    assert_eq!(read(&cluster.other().url(0), options, &last.id), "2");
+    assert_eq!(read(&cluster.owner().url(0), options, &last.id), "2");
     stores.close().await;
 }
