@@ -9,8 +9,8 @@ pub(crate) struct Channels {
     /// The prefix of the *old* channels: behind sentinels, kombu before 5.4 left `{db}` unreplaced. It is set with
     /// `sentinel_fanout_compat`, under which messages go to the old and the current channel.
     old_fanout_prefix: Option<String>,
-    /// Whether the routing key is part of the name.
-    has_routing_keys: bool,
+    /// Whether the routing key is part of the name, so that a subscriber chooses by a pattern.
+    pub has_patterns: bool,
 }
 
 /// What a binding of a fan-out exchange subscribes to.
@@ -30,14 +30,14 @@ impl Channels {
             key_prefix: options.global_keyprefix.clone(),
             old_fanout_prefix: old.cloned(),
             fanout_prefix,
-            has_routing_keys: options.fanout_patterns,
+            has_patterns: options.fanout_patterns,
         }
     }
 
     /// The channel to which an exchange publishes.
     pub(crate) fn name(&self, exchange: &str, routing_key: &str) -> String {
         let mut channel = format!("{}{}{exchange}", self.key_prefix, self.fanout_prefix);
-        if !routing_key.is_empty() && self.has_routing_keys {
+        if !routing_key.is_empty() && self.has_routing_keys(exchange) {
             channel.push('/');
             channel.push_str(routing_key);
         }
@@ -46,12 +46,17 @@ impl Channels {
 
     /// What a binding subscribes to. `*` and `#` both match any text, as in kombu.
     pub(crate) fn subscription(&self, exchange: &str, binding_key: &str) -> Channel {
-        let key = if self.has_routing_keys { binding_key } else { "" };
+        let key = if self.has_routing_keys(exchange) { binding_key } else { "" };
         if !key.contains(['*', '#']) {
             return Channel::Exact(self.name(exchange, key));
         }
         let base = escape_glob(&self.name(exchange, ""));
         Channel::Pattern(format!("{base}/{}", escape_glob(key).replace('#', "*").replace("\\*", "*")))
+    }
+
+    /// celeriac's own exchanges need no patterns. On one channel, each worker would get what is meant for any other.
+    fn has_routing_keys(&self, exchange: &str) -> bool {
+        self.has_patterns || exchange.starts_with("celeriac.")
     }
 
     /// Whether old channels are used too, so that a message may arrive twice.
@@ -132,6 +137,10 @@ mod tests {
         let without_keys = channels(|options| options.fanout_patterns = false);
         assert_eq!(without_keys.name("ev", "worker.online"), "/7.ev");
         assert_eq!(without_keys.subscription("ev", "worker.#"), Channel::Exact("/7.ev".to_owned()));
+        assert_eq!(
+            without_keys.subscription("celeriac.c", "lead"),
+            Channel::Exact("/7.celeriac.c/lead".to_owned())
+        );
         assert_eq!(channels(|options| options.fanout_prefix.clear()).name("ev", ""), "ev");
     }
 

@@ -105,7 +105,7 @@ fn broker(consumer: &Consumer) -> Map {
     let url = url.as_ref();
     let scheme = url.map_or("", |url| url.scheme.as_str());
     let amqp = transport.quirks().speaks_amqp;
-    let is_secure = scheme == "amqps" || scheme == "rediss";
+    let is_secure = scheme == "amqps" || scheme.starts_with("rediss");
     let default_port = if is_secure { 5671 } else { 5672 };
     let port = url.and_then(|url| url.port).or(amqp.then_some(default_port));
     Map::from_iter([

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Binding, Exchange, Queue, QueueKind, Topology};
+use celeriac_broker::{Binding, Exchange, ExchangeKind, Queue, QueueKind, Topology};
+use celeriac_cluster::membership::message::{ALL, Key};
 use celeriac_protocol::{Map, Value};
 
 use super::declare::{exchange, harmless, transient};
@@ -28,8 +29,13 @@ impl EventSettings {
         let cluster = self.cluster();
         let name = format!("celeriac.{id}");
         let exchange = &cluster.exchanges[0].name;
+        let mut keys: Vec<_> = keys.iter().map(ToString::to_string).collect();
+        // A Redis may lack patterns, and a further channel costs it nothing.
+        if self.kind == ExchangeKind::Fanout && keys.extract_if(.., |key| key == ALL).count() > 0 {
+            keys.extend([Key::Beat, Key::Change].map(|key| key.to_string()));
+        }
         Topology {
-            bindings: keys.iter().map(|key| Binding::new(&name, exchange, key.to_string())).collect(),
+            bindings: keys.into_iter().map(|key| Binding::new(&name, exchange, key)).collect(),
             queues: vec![own(&name)],
             exchanges: cluster.exchanges,
         }

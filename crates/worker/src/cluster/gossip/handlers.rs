@@ -56,6 +56,10 @@ impl Handlers {
 /// Reads the events of a message. Invalid ones are counted.
 pub(super) async fn read_events(consumer: &Consumer, delivery: &Delivery) -> Vec<Event> {
     let routing_key = &delivery.routing_key;
+    // A Redis without patterns sends the events of tasks too.
+    if routing_key.starts_with("task.") {
+        return Vec::new();
+    }
     let body = match consumer.events().format.decode(&delivery.message).await {
         Ok(body) => body,
         Err(error) => {
