@@ -4,7 +4,7 @@
 //! | broker | URL | features |
 //! |---|---|---|
 //! | RabbitMQ | `amqp://`, `amqps://` | `amqp`, `tls` |
-//! | Redis | `redis://`, `rediss://`, `redis+socket:///path`, `sentinel://`, `redis+cluster://` | `redis`, `tls` |
+//! | Redis | `redis://`, `rediss://`, `redis+socket:///path`, `sentinel://`, `rediscluster://` | `redis`, `tls` |
 //! | PostgreSQL | `postgresql://`, `postgres://` | `postgres`, not a default |
 //! | Amazon SQS | `sqs://` | `sqs`, not a default |
 //! | Google Pub/Sub | `gcpubsub://projects/ID` | `gcpubsub`, not a default |

@@ -59,7 +59,7 @@ impl Store {
         match &*scheme {
             "memory" => Store::in_memory().map(Some),
             // Several URLs name separate servers, each with its own counts, unless they are sentinels or a cluster.
-            _ if scheme != "sentinel" && !scheme.ends_with("+cluster") && split(url).len() > 1 => Ok(None),
+            _ if scheme != "sentinel" && !scheme.ends_with("cluster") && split(url).len() > 1 => Ok(None),
             #[cfg(feature = "redis")]
             _ if celeriac_redis_client::serves(url) => {
                 Ok(Some(Store(Arc::new(redis::Redis::new(url, /* is_broker */ true)?))))

@@ -17,6 +17,8 @@ pub(crate) struct Access {
     /// The least time for each step after TCP has connected.
     pub handshake_timeout: Duration,
     pub tls: Option<Tls>,
+    /// The host of a cluster's URL. A hosted one may name its nodes by address, and have a certificate only for this.
+    pub alias: Option<String>,
     /// A sorted set on which a harmless write is tried after connecting, in order to refuse read-only replicas.
     pub write_probe: Option<String>,
 }

@@ -6,21 +6,24 @@ use redis::{ErrorKind, RedisError, RedisResult};
 
 use crate::failure::is_refused;
 
-/// Asks all hosts at once and takes the first success. Otherwise the error lists what each host answered. It counts
-/// as a refusal only when every host refused: one that is unreachable for the moment may accept the password later.
-pub(crate) async fn ask_all<'a, Found, Asked>(
-    hosts: &'a [(String, u16)],
+pub(crate) type Host = (String, u16);
+
+/// Asks the hosts, so many at once, and takes the first success. Otherwise the error lists what each has answered.
+/// It counts as a refusal only when every host refused: one that is unreachable for the moment may accept the password later.
+pub(crate) async fn ask_hosts<'a, Found, Asked>(
+    hosts: &'a [Host],
+    at_once: usize,
     (kind, what): (ErrorKind, &'static str),
     ask: impl Fn(&'a str, u16) -> Asked,
 ) -> RedisResult<Found>
 where
     Asked: Future<Output = RedisResult<Found>>,
 {
-    let asked = hosts.iter().map(|(host, port)| {
+    let mut asked = hosts.iter().map(|(host, port)| {
         let answer = ask(host, *port);
         async move { answer.await.map_err(|error| (format!("{host}:{port}"), error)) }
     });
-    let mut answers: FuturesUnordered<_> = asked.collect();
+    let mut answers: FuturesUnordered<_> = asked.by_ref().take(at_once).collect();
     let (mut reasons, mut refusal, mut is_any_temporary) = (Vec::new(), None, false);
     while let Some(answer) = answers.next().await {
         match answer {
@@ -29,6 +32,7 @@ where
                 reasons.push(format!("{address}: {}", reason(&error)));
                 is_any_temporary |= !is_refused(&error);
                 refusal = Some(error);
+                answers.extend(asked.next());
             }
         }
     }
@@ -67,7 +71,7 @@ mod tests {
                 }
             }
         };
-        ask_all(&hosts, failure, ask).now_or_never().expect("all have answered")
+        ask_hosts(&hosts, 1, failure, ask).now_or_never().expect("all have answered")
     }
 
     #[test]

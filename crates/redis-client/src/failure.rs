@@ -42,6 +42,24 @@ pub fn is_misplaced(error: &RedisError) -> bool {
     }
 }
 
+/// Whether a node has refused a command because it is giving the slot of the keys to another. The command has had no
+/// effect. When the move is over, the node answers `MOVED`.
+pub fn is_moving(error: &RedisError) -> bool {
+    matches!(error.code(), Some("ASK" | "TRYAGAIN"))
+}
+
+/// What to do if a URL of one server has led to a cluster. `None` for an error that does not show that.
+pub fn remedy_for_cluster(error: &RedisError) -> Option<String> {
+    let is_cluster = matches!(error.code(), Some("CROSSSLOT" | "MOVED"))
+        || error.detail().is_some_and(|text| text.contains("not allowed in cluster mode"));
+    is_cluster.then(|| {
+        format!(
+            "it is a Redis Cluster, so use the scheme rediscluster:// (with TLS redisscluster://) and no database; a \
+             Python app also needs `import celeriac.redis` ({error})"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
-//! Ends a connection to a silent master as soon as the sentinels name another one.
+//! Ends a connection to a silent master as soon as the sentinels, or the other nodes of its cluster, name another one.
 //!
-//! [`Watched`] wraps the socket. While an answer is overdue, it asks the sentinels every [`SILENCE`], and fails if they have
+//! [`Watched`] wraps the socket. While an answer is overdue, it asks them every [`SILENCE`], and fails if they have
 //! a new master.
 
 use std::pin::Pin;
@@ -16,10 +16,10 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::stream::Stream;
 
-/// The silence after which the sentinels are asked. It is also the timeout of that question.
+/// The silence after which they are asked. It is also the timeout of that question.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Asks the sentinels, with this timeout, whether a master is replaced.
+/// Asks them, with this timeout, whether a master is replaced.
 #[derive(Clone)]
 pub(crate) struct Question(pub(crate) Arc<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>);
 
@@ -53,7 +53,7 @@ impl Watched {
         }
         while let Some(is_replaced) = ready!(self.questions.poll_join_next(cx)) {
             if self.awaits_answer && is_replaced.unwrap_or_default() {
-                let reason = "the sentinels have replaced the silent master";
+                let reason = "another server has replaced the silent master";
                 return Poll::Ready(io::Error::new(io::ErrorKind::ConnectionReset, reason));
             }
         }

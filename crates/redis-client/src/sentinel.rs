@@ -9,7 +9,7 @@ use celeriac_broker::url::UrlError;
 use redis::{ErrorKind, RedisConnectionInfo, RedisError, RedisResult, Value, cmd};
 
 use crate::access::Access;
-use crate::discovery::{ask_all, at};
+use crate::discovery::{ask_hosts, at};
 use crate::failure::is_refused;
 use crate::replaced::Question;
 use crate::server::Server;
@@ -67,7 +67,8 @@ impl Sentinels {
         timeout: Duration,
     ) -> RedisResult<Server> {
         let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
-        ask_all(&self.hosts, failure, |host, port| self.ask((host, port), known, access, timeout)).await
+        let ask = |host, port| self.ask((host, port), known, access, timeout);
+        ask_hosts(&self.hosts, self.hosts.len(), failure, ask).await
     }
 
     /// Finds the master. While it is silent, its connections ask the sentinels again, and end if it has been replaced.
@@ -84,7 +85,7 @@ impl Sentinels {
                 async move { sentinels.master_besides(Some(&known), &known.access, timeout).await.is_ok() },
             )
         }));
-        Ok(Server { sentinels: Some(question), ..master })
+        Ok(Server { watch: Some(question), ..master })
     }
 
     /// Asks one sentinel for the master, and checks that server's role. Fails if it is the `known` one.

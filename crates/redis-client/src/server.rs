@@ -25,8 +25,8 @@ use crate::traffic::Traffic;
 pub struct Server {
     pub(crate) address: Address,
     pub(crate) access: Access,
-    /// For a master behind sentinels: asks them whether it is replaced.
-    pub(crate) sentinels: Option<Question>,
+    /// For a master behind sentinels or in a cluster: asks the others whether it is replaced.
+    pub(crate) watch: Option<Question>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) enum Address {
 
 impl Server {
     pub(crate) fn at(host: &str, port: u16, access: &Access) -> Self {
-        Server { address: Address::Tcp(host.to_owned(), port), access: access.clone(), sentinels: None }
+        Server { address: Address::Tcp(host.to_owned(), port), access: access.clone(), watch: None }
     }
 
     /// The same server, spoken to in this protocol instead of RESP2.
@@ -47,10 +47,10 @@ impl Server {
         self
     }
 
-    /// The same server for blocking commands, whose silence is normal and so causes no question to the sentinels.
+    /// The same server for blocking commands, whose silence is normal and so causes no question to others.
     #[must_use]
     pub fn unwatched(self) -> Self {
-        Server { sentinels: None, ..self }
+        Server { watch: None, ..self }
     }
 
     /// Connects. Each address, the login and each answer may take as long as `timeout`; the look-up of a name has no limit.
@@ -125,11 +125,22 @@ impl Server {
         };
         let socket = dialer.connect(host, port).await?;
         let stream = match &self.access.tls {
-            Some(tls) => self.dialer(timeout).step(tls.connect(host, socket)).await?,
+            Some(tls) => {
+                let handshake =
+                    async |name, socket| self.dialer(timeout).step(tls.connect(name, socket)).await;
+                match (handshake(host, socket).await, &self.access.alias) {
+                    (Err(error), Some(alias))
+                        if error.kind() == io::ErrorKind::InvalidData && alias != host =>
+                    {
+                        handshake(alias, dialer.connect(host, port).await?).await?
+                    }
+                    (stream, _) => stream?,
+                }
+            }
             None => Box::new(socket),
         };
-        Ok(match &self.sentinels {
-            Some(sentinels) => Box::new(Watched::new(stream, sentinels.clone())),
+        Ok(match &self.watch {
+            Some(question) => Box::new(Watched::new(stream, question.clone())),
             None => stream,
         })
     }

@@ -19,9 +19,12 @@ use crate::sockets::{SocketOptions, is_common};
 use crate::tls::{self, Tls};
 use crate::urls::{Kind, Urls};
 
-/// Time between two checks whether Redis is reachable, behind sentinels and in clusters: each check logs in at all of
-/// them. A single server needs no such pause, since one that is down refuses the connection at next to no cost.
+/// Time between two checks whether Redis is reachable, behind sentinels and in clusters: each check logs in at several
+/// of them. A single server needs no such pause, since one that is down refuses the connection at next to no cost.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The option of a cluster that precedes `global_keyprefix`.
+pub const HASH_TAG: &str = "hash_tag";
 
 /// One Redis: a server, the master that sentinels name, or the node of a cluster that has the keys. It holds no open
 /// connection.
@@ -58,7 +61,7 @@ impl Target {
         }
         let database = dialect.database(urls)?;
         let sockets = Arc::new(SocketOptions::read(urls, &mut warnings)?);
-        let access = Access {
+        let mut access = Access {
             tcp: sockets.tcp.clone(),
             handshake_timeout: sockets.handshake_timeout(),
             login: dialect.credentials(urls).set_db(database),
@@ -87,8 +90,13 @@ impl Target {
                 if database != 0 {
                     return Err(urls.error("a Redis cluster has only database 0"));
                 }
-                prefix = cluster::prefix(&prefix).map_err(|reason| urls.error(reason))?;
-                Place::Cluster(Arc::new(Cluster { nodes: hosts(), key: prefix.clone() }))
+                if urls.hosts.iter().any(|(host, _)| host.is_empty()) {
+                    return Err(urls.error("it names no host"));
+                }
+                let hash_tag = urls.parameter(HASH_TAG).unwrap_or_default();
+                prefix = cluster::prefix(hash_tag, &prefix).map_err(|reason| urls.error(reason))?;
+                access.alias = Some(urls.first.host.clone());
+                Place::Cluster(Arc::new(Cluster::new(hosts(), prefix.clone())))
             }
         };
         let display = urls.display_url().to_owned();
@@ -98,8 +106,9 @@ impl Target {
 
     /// Queues a warning for each URL parameter that nobody reads. `own` lists those that the caller reads itself.
     pub fn warn_of_unread(&self, urls: &Urls, own: &[&str]) {
-        let unread =
-            urls.first.query.iter().filter(|(name, _)| !is_common(name) && !own.contains(&name.as_str()));
+        let is_read =
+            |name: &str| is_common(name) || own.contains(&name) || (name == HASH_TAG && self.is_cluster());
+        let unread = urls.first.query.iter().filter(|(name, _)| !is_read(name));
         lock(&self.warnings).extend(unread.map(|(name, _)| format!("the parameter {name} has no effect")));
     }
 
@@ -130,6 +139,10 @@ impl Target {
         matches!(self.place, Place::Sentinel(_))
     }
 
+    pub fn is_cluster(&self) -> bool {
+        matches!(self.place, Place::Cluster(_))
+    }
+
     pub fn database(&self) -> i64 {
         self.database
     }
@@ -144,8 +157,7 @@ impl Target {
         &self.display
     }
 
-    /// The server that has the keys now. Sentinels or cluster nodes are asked, all at once; each
-    /// connection and each answer may take as long as `timeout`.
+    /// The server that has the keys now. Sentinels or cluster nodes are asked; each connection and each answer may take as long as `timeout`.
     ///
     /// # Errors
     /// When none of them knows the server, with the answer of each.
@@ -153,10 +165,10 @@ impl Target {
         lock(&self.warnings).drain(..).for_each(|warning| tracing::warn!("{}: {warning}", self.display));
         match &self.place {
             Place::Server(address) => {
-                Ok(Server { address: address.clone(), access: self.access.clone(), sentinels: None })
+                Ok(Server { address: address.clone(), access: self.access.clone(), watch: None })
             }
             Place::Sentinel(sentinels) => sentinels.clone().watched_master(&self.access, timeout).await,
-            Place::Cluster(cluster) => cluster.master(&self.access, timeout).await,
+            Place::Cluster(cluster) => cluster.clone().watched_master(&self.access, timeout).await,
         }
     }
 
@@ -182,10 +194,11 @@ impl Target {
     }
 }
 
-/// The TLS options, if the URL asks for TLS: by `rediss://`, or for `sentinel://` by its `ssl*` parameters.
+/// The TLS options, if the URL asks for TLS: by `rediss://`, or for sentinels and clusters by its `ssl*` parameters.
 fn tls(urls: &Urls) -> Result<Option<Tls>, UrlError> {
     let is_requested = match urls.kind {
         Kind::Sentinel => tls::is_requested(urls, /* prefix of parameters */ ""),
+        Kind::Cluster if tls::is_requested(urls, "") => true,
         Kind::Server | Kind::Cluster => urls.first.scheme.starts_with("rediss"),
         Kind::Socket => false,
     };
@@ -244,6 +257,8 @@ mod tests {
             ("redis://u:secret@h/-1", "must be a number"),
             ("redis+cluster://u:secret@h/1", "database 0"),
             ("redis+cluster://u:secret@h,i", ""),
+            ("rediscluster://u:secret@h;rediscluster://i", ""),
+            ("rediscluster://u:secret@:7000", "names no host"),
             ("sentinel://u:secret@h", "master_name"),
             ("sentinel://u:secret@h?master_name=m&min_other_sentinels=x", "min_other_sentinels"),
         ] {
@@ -284,6 +299,10 @@ mod tests {
             |given| Target::read(&urls, Dialect::Kombu, given).map(|target| target.prefix().to_owned());
         assert_eq!(prefix(None).unwrap(), "{celeriac}");
         assert_eq!(prefix(Some("my{app}:")).unwrap(), "my{app}:");
+        for tag in ["shop", "{shop}"] {
+            let urls = Urls::parse(&format!("rediscluster://h?hash_tag={tag}")).unwrap();
+            assert_eq!(Target::read(&urls, Dialect::Kombu, Some("a:")).unwrap().prefix(), "{shop}a:");
+        }
         for wrong in ["app:", "{}app", "}{"] {
             assert!(prefix(Some(wrong)).unwrap_err().to_string().contains("global_keyprefix"), "{wrong}");
         }

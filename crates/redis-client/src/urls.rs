@@ -7,6 +7,8 @@ pub const SCHEMES: &[&str] = &[
     "redis",
     "rediss",
     "sentinel",
+    "rediscluster",
+    "redisscluster",
     "redis+cluster",
     "rediss+cluster",
     "redis+socket",
@@ -35,7 +37,7 @@ impl Kind {
             _ if !SCHEMES.contains(&scheme) => return None,
             "redis" | "rediss" => Kind::Server,
             "sentinel" => Kind::Sentinel,
-            _ if scheme.ends_with("+cluster") => Kind::Cluster,
+            _ if scheme.ends_with("cluster") => Kind::Cluster,
             _ => Kind::Socket,
         })
     }
@@ -54,7 +56,7 @@ pub struct Urls {
 
 impl Urls {
     /// Parses kombu's list, which is separated by semicolons (`sentinel://a:26379;sentinel://b:26379/0`), or one URL
-    /// with several hosts (`redis+cluster://a:6379,b:6379`).
+    /// with several hosts (`rediscluster://a:6379,b:6379`).
     ///
     /// # Errors
     /// When a URL is invalid, or several hosts are given for a scheme that takes one.
@@ -75,7 +77,7 @@ impl Urls {
         let mut urls = urls.into_iter();
         let mut first = urls.next().ok_or_else(|| fail("it is empty"))?;
         let kind = Kind::of(&first.scheme).ok_or_else(|| {
-            fail("its scheme must be redis, rediss, redis+socket, sentinel or redis+cluster")
+            fail("its scheme must be redis, rediss, redis+socket, sentinel or rediscluster")
         })?;
         for other in urls {
             if other.scheme != first.scheme {
@@ -88,7 +90,7 @@ impl Urls {
             }
         }
         if hosts.len() > 1 && !matches!(kind, Kind::Sentinel | Kind::Cluster) {
-            return Err(fail("only sentinel:// and redis+cluster:// may have several hosts"));
+            return Err(fail("only sentinel:// and rediscluster:// may have several hosts"));
         }
         Ok(Urls { first, hosts, kind, display })
     }

@@ -1,6 +1,7 @@
 //! The socket of a connection: sends commands and scripts over it, and converts their errors.
 
 mod calls;
+mod cluster;
 mod connect;
 mod marks;
 mod permissions;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use celeriac_broker::Error;
 use celeriac_broker::lock::lock;
-use celeriac_redis_client::{Connection, HealthCheck, Server, Target};
+use celeriac_redis_client::{Connection, HealthCheck, Server, Target, is_moving};
 use futures_util::stream::BoxStream;
 use redis::aio::PubSubSink;
 use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, Value, cmd};
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 
 use self::connect::{Socket, connect};
 use crate::endpoint::{Endpoint, Logged};
-use crate::error::{connect_error, denial, error, is_denied};
+use crate::error::{denial, error, is_denied};
 use crate::keys::Keys;
 use crate::scripts::Scripts;
 
@@ -52,7 +53,7 @@ impl RedisClient {
         endpoint: &Endpoint,
     ) -> Result<(Self, mpsc::UnboundedReceiver<PushInfo>), Error> {
         let display_url = endpoint.target.display_url();
-        let refused = |error: RedisError| connect_error(display_url, &error);
+        let refused = |error: RedisError| cluster::refusal(endpoint, &error);
         let (sender, pushes) = mpsc::unbounded_channel();
         let Socket { server, connection, has_pushes } = connect(endpoint, sender).await.map_err(refused)?;
         let mut client = RedisClient {
@@ -74,7 +75,14 @@ impl RedisClient {
             client.send(cmd("CLIENT").arg("SETNAME").arg(name)).await.map_err(refused)?;
         }
         // The user's ACL decides the prefix of celeriac's own keys, and the scripts contain that prefix.
-        client.keys = Arc::new(client.permitted_keys().await.map_err(refused)?);
+        let mut keys = client.permitted_keys().await.map_err(refused)?;
+        if !endpoint.target.is_cluster() {
+            client.require_all_keys().await.map_err(refused)?;
+            endpoint.may_get_keys.store(true, Ordering::Relaxed);
+        } else if keys.channels.has_patterns {
+            keys.channels.has_patterns = client.knows_patterns().await.map_err(refused)?;
+        }
+        client.keys = Arc::new(keys);
         client.scripts = Arc::new(Scripts::new(&client.keys));
         Ok((client, pushes))
     }
@@ -216,6 +224,14 @@ impl RedisClient {
     }
 
     async fn send(&self, command: &Cmd) -> RedisResult<Value> {
+        match self.send_once(command).await {
+            // Boxed, so that the future of every call stays small.
+            Err(error) if is_moving(&error) => Box::pin(self.send_after_move(command)).await,
+            answer => answer,
+        }
+    }
+
+    async fn send_once(&self, command: &Cmd) -> RedisResult<Value> {
         match self.socket.clone().send_packed_command(command).await {
             Ok(answer) => answer.extract_error(),
             Err(error) => Err(self.socket.failure().map_or(error, |reason| io::Error::other(reason).into())),

@@ -31,6 +31,7 @@ use crate::owner;
 use crate::owner::carried;
 use crate::reply::number;
 use crate::session::RedisSession;
+use crate::signals::Change;
 
 /// If Redis has been silent this long at closing, the waiting calls are aborted. Otherwise they may still finish.
 const OVERDUE: Duration = Duration::from_secs(2);
@@ -133,7 +134,7 @@ impl Connection for RedisConnection {
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         self.queue(if self.fanout.has_queue(queue) { "delete_fanout" } else { "delete" }, queue).await?;
-        self.state.sessions.lists_changed(/* all lists */ None);
+        self.state.sessions.lists_changed(Change::Own(&Vec::from_iter(self.state.client.keys.lists(queue))));
         self.fanout.remove_queue(queue).await?;
         lock(&self.publisher.declarations).remove_queue(queue);
         Ok(())

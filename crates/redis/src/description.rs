@@ -6,7 +6,7 @@ use celeriac_broker::description::priority_order::{self, LOWEST_FIRST};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
 use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
-use celeriac_redis_client::SCHEMES;
+use celeriac_redis_client::{HASH_TAG, SCHEMES};
 
 /// Redis lacks AMQP's priorities. It has kombu's instead: four steps, of which the lowest number is served first.
 pub static DESCRIPTION: Description = Description {
@@ -17,7 +17,7 @@ pub static DESCRIPTION: Description = Description {
         #[cfg(feature = "tls")]
         "rediss://",
         "sentinel://",
-        "redis+cluster:// (not for Python apps)",
+        "rediscluster://",
     ],
     // `kept_places`: an acknowledged delivery can go on counting towards the prefetch limit.
     capabilities: Capabilities { durable: true, kept_places: true, ledgers: true, ..Capabilities::NONE },
@@ -73,13 +73,17 @@ pub(crate) const SENTINEL: [&str; 3] = ["master_name", "min_other_sentinels", "s
 /// Translates the app's transport options and TLS settings into URL parameters, and reports those without effect.
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let has_sentinels = parameters.scheme == "sentinel";
+    let is_cluster = parameters.scheme.ends_with("cluster");
     // The parameters that the URL already has stay beside the added ones.
     parameters.keeps_own = true;
     for (name, value) in Parameters::entries(app.options()) {
         if name == "polling_interval" {
             // A worker ignores a value that it cannot use.
             let _ = parameters.add_value(/* prefix */ "", name, value);
-        } else if TAKEN.contains(&name) || (has_sentinels && SENTINEL.contains(&name)) {
+        } else if TAKEN.contains(&name)
+            || (has_sentinels && SENTINEL.contains(&name))
+            || (is_cluster && name == HASH_TAG)
+        {
             parameters.add_value(/* prefix */ "", name, value)?;
         } else if name == "sentinel_kwargs" && has_sentinels {
             sentinel_kwargs(value, parameters)?;
@@ -93,6 +97,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     match parameters.scheme.as_str() {
         _ if !app.tls().is_true() => {}
         "redis" => parameters.scheme = "rediss".to_owned(),
+        "rediscluster" => parameters.scheme = "redisscluster".to_owned(),
         "sentinel" => parameters.add("ssl", true),
         _ => {}
     }

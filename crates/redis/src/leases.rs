@@ -20,6 +20,7 @@ use crate::connection_state::ConnectionState;
 use crate::keys::Keys;
 use crate::namespace::owner_of;
 use crate::reply::{bytes, number};
+use crate::signals::Change;
 
 /// How many leases one call ends. ElastiCache Serverless takes at most 3,999 arguments.
 pub(crate) const MAX_ENDED: usize = 2000;
@@ -61,6 +62,7 @@ pub(crate) async fn requeue_abandoned(
 ) -> Result<i64, Error> {
     let client = &connection.client;
     let (mut count, mut large, mut failure) = (0, Vec::new(), None);
+    let mut changed = Vec::new();
     // The message that is put back last is served first, so the last batch goes first.
     while !tags.is_empty() {
         let batch: Vec<_> = tags.iter().rev().take(BATCH).cloned().collect();
@@ -78,24 +80,19 @@ pub(crate) async fn requeue_abandoned(
             }
             _ => {
                 let messages = read_all(connection, &batch[..done], leases.into_iter().map(bytes), last_seen);
-                requeue_permitted(client, messages, limit, &mut failure).await?
+                requeue_permitted(client, messages, limit, &mut changed, &mut failure).await?
             }
         };
         tags.truncate(tags.len() - done);
         connection.requeued.fetch_add(1, Ordering::Relaxed); // shows that this loop is not stuck
     }
-    if count > 0 {
-        // Redis does not notify a connection of its own changes, so wake its sessions. `None` means all lists.
-        connection.sessions.lists_changed(None);
-    }
+    // The sessions hear of them only now, so that they fetch the first message first.
+    connection.sessions.lists_changed(Change::Own(&changed));
     // Large messages come last, so that their slow transfer does not delay the others.
     for (tag, size) in large {
         let mark = take_mark(connection, &tag, last_seen);
         match requeue_large(connection, &[tag], size, limit, mark).await {
-            Ok(moved) => {
-                count += moved;
-                connection.sessions.lists_changed(None);
-            }
+            Ok(moved) => count += moved,
             // Only the socket for this message has failed, not the connection.
             Err(error) => {
                 let reason = format!("cannot requeue a message of {size} bytes: {error}");
@@ -121,7 +118,10 @@ async fn requeue_large(
     // Parsing so much JSON takes a while, and this thread also sends the heartbeats.
     let message = tokio::task::spawn_blocking(move || read(&name, lease, &keys, mark)).await;
     let message = message.map_err(|error| Error::Lost(error.to_string()))?;
-    requeue_batch(&socket, tag.first().zip(message).as_slice(), limit).await
+    let mut changed = Vec::new();
+    let count = requeue_batch(&socket, tag.first().zip(message).as_slice(), limit, &mut changed).await?;
+    connection.sessions.lists_changed(Change::Own(&changed));
+    Ok(count)
 }
 
 /// A message with the tag of its lease.
@@ -145,9 +145,10 @@ async fn requeue_permitted(
     client: &RedisClient,
     mut messages: Vec<Leased<'_>>,
     limit: Option<&str>,
+    changed: &mut Vec<String>,
     denial: &mut Option<Error>,
 ) -> Result<i64, Error> {
-    match requeue_batch(client, &messages, limit).await {
+    match requeue_batch(client, &messages, limit, changed).await {
         Err(Error::AccessRefused { .. }) => {}
         outcome => return outcome,
     }
@@ -155,7 +156,7 @@ async fn requeue_permitted(
     messages.sort_by_cached_key(route);
     let mut count = 0;
     for same in messages.chunk_by(|one, next| route(one) == route(next)) {
-        match requeue_batch(client, same, limit).await {
+        match requeue_batch(client, same, limit, changed).await {
             Err(error @ Error::AccessRefused { .. }) => *denial = Some(error),
             outcome => count += outcome?,
         }
@@ -163,10 +164,12 @@ async fn requeue_permitted(
     Ok(count)
 }
 
+/// Adds the keys that it may have changed to `changed`.
 async fn requeue_batch(
     client: &RedisClient,
     messages: &[Leased<'_>],
     limit: Option<&str>,
+    changed: &mut Vec<String>,
 ) -> Result<i64, Error> {
     // A script that lacks a key must be sent again with all messages, so the known lists are declared at once.
     let direct = messages.iter().map(|(_, message)| message);
@@ -185,7 +188,9 @@ async fn requeue_batch(
         }
         call
     });
-    Ok(number(&call.await?).unwrap_or(0))
+    let count = number(&call.await?).unwrap_or(0);
+    changed.extend(lists.into_iter().filter(|_| count > 0));
+    Ok(count)
 }
 
 /// Turns the content of a lease into a message to requeue. A malformed lease is logged and skipped.

@@ -8,6 +8,7 @@
 //!
 //! On request, it briefly sets aside the countdowns at a queue's front, to reach the tasks behind them ([`passed`]).
 
+mod candidates;
 mod claim;
 mod command;
 mod consumer;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use celeriac_broker::lock::lock;
 
-use crate::signals::Signals;
+use crate::signals::{Change, Signals};
 
 #[derive(Default)]
 pub(crate) struct SessionRegistry {
@@ -35,10 +35,10 @@ impl SessionRegistry {
         lock(&self.sessions).get(&session).cloned()
     }
 
-    /// Notifies the sessions that consume one of these lists; `None` stands for all lists.
-    pub(crate) fn lists_changed(&self, keys: Option<&[Vec<u8>]>) {
+    /// Notifies the sessions that consume one of these lists.
+    pub(crate) fn lists_changed(&self, change: Change<'_>) {
         for session in lock(&self.sessions).values() {
-            session.lists_changed(keys);
+            session.lists_changed(change);
         }
     }
 

@@ -5,7 +5,7 @@
 
 pub(crate) mod fanout_buffer;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -16,6 +16,9 @@ use celeriac_broker::lock::lock;
 use tokio::sync::{Notify, mpsc};
 
 use self::fanout_buffer::FanoutBuffer;
+
+/// A queue's name, and the place of one of its lists among them.
+pub(crate) type List = (Arc<str>, usize);
 
 /// The connection writes, the session reads.
 #[derive(Debug, Default)]
@@ -29,10 +32,21 @@ pub(crate) struct Signals {
 #[derive(Debug, Default)]
 struct Pending {
     /// The lists that the session consumes.
-    lists: HashSet<Vec<u8>>,
+    lists: HashMap<Vec<u8>, List>,
     changed_lists: HashSet<Vec<u8>>,
+    /// The lists that anybody has changed, this connection too.
+    stirred: HashSet<List>,
     fanout: FanoutBuffer,
     end: Option<EndReason>,
+}
+
+/// Keys that have changed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Change<'a> {
+    Notified(&'a [Vec<u8>]),
+    /// Redis does not notify a connection of its own changes, and no longer tracks these keys for it.
+    Own(&'a [String]),
+    All,
 }
 
 #[derive(Debug)]
@@ -48,26 +62,42 @@ impl Signals {
         self.notify.notified().await;
     }
 
-    /// Sets the lists whose changes are reported from now on.
-    pub(crate) fn watch(&self, lists: impl Iterator<Item = String>) {
-        self.pending().lists = lists.map(String::into_bytes).collect();
+    /// Reports the changes of a queue's lists from now on.
+    pub(crate) fn watch(&self, queue: &Arc<str>, lists: &[String]) {
+        let lists =
+            lists.iter().enumerate().map(|(step, list)| (list.as_bytes().to_vec(), (queue.clone(), step)));
+        self.pending().lists.extend(lists);
     }
 
-    /// Others have changed these keys; `None` stands for all keys.
-    pub(crate) fn lists_changed(&self, keys: Option<&[Vec<u8>]>) {
+    pub(crate) fn unwatch(&self, lists: &[String]) {
         let mut pending = self.pending();
-        let watched: Vec<_> = keys.into_iter().flatten().filter(|key| pending.lists.contains(*key)).collect();
-        if keys.is_none() || !watched.is_empty() {
-            // "All keys" is recorded as the empty name.
-            let names = watched.into_iter().cloned().chain(keys.is_none().then(Vec::new));
-            pending.changed_lists.extend(names);
+        lists.iter().for_each(|list| _ = pending.lists.remove(list.as_bytes()));
+    }
+
+    pub(crate) fn lists_changed(&self, change: Change<'_>) {
+        let Pending { lists, changed_lists, stirred, .. } = &mut *self.pending();
+        let mut stir = |key: &[u8]| lists.get(key).map(|list| stirred.insert(list.clone())).is_some();
+        // The empty name stands for changes without a notification of Redis.
+        match change {
+            Change::Notified(keys) => changed_lists.extend(keys.iter().filter(|key| stir(key)).cloned()),
+            Change::Own(keys) => {
+                changed_lists.extend(keys.iter().filter(|key| stir(key.as_bytes())).map(|_| Vec::new()))
+            }
+            Change::All => {
+                stirred.extend(lists.values().cloned());
+                changed_lists.insert(Vec::new());
+            }
+        }
+        if !changed_lists.is_empty() {
             self.notify.notify_one();
         }
     }
 
-    /// The lists that Redis has reported as changed since the last call, and an empty name if any other may have changed.
-    pub(crate) fn take_changed_lists(&self) -> HashSet<Vec<u8>> {
-        std::mem::take(&mut self.pending().changed_lists)
+    /// What has changed since the last call: the names that Redis has reported, with an empty one if other lists have
+    /// changed too; and all these lists.
+    pub(crate) fn take_changes(&self) -> (HashSet<Vec<u8>>, HashSet<List>) {
+        let mut pending = self.pending();
+        (std::mem::take(&mut pending.changed_lists), std::mem::take(&mut pending.stirred))
     }
 
     /// Buffers a message of a fan-out exchange, for `ttl` at most.
@@ -102,18 +132,22 @@ mod tests {
     #[tokio::test]
     async fn notifications_collapse_into_one() {
         let signals = Signals::default();
-        signals.watch(["q", "q3"].map(str::to_owned).into_iter());
+        signals.watch(&"q".into(), &["q", "q3"].map(str::to_owned));
         let keys = |name: &str| [name.as_bytes().to_vec()];
-        signals.lists_changed(Some(&keys("other")));
-        assert_eq!(signals.take_changed_lists(), HashSet::new());
+        let lists = |steps: &[usize]| steps.iter().map(|step| ("q".into(), *step)).collect::<HashSet<List>>();
+        signals.lists_changed(Change::Notified(&keys("other")));
+        signals.lists_changed(Change::Own(&["other".to_owned()]));
+        assert_eq!(signals.take_changes(), Default::default());
         for _ in 0..1000 {
-            signals.lists_changed(Some(&keys("q3")));
+            signals.lists_changed(Change::Notified(&keys("q3")));
         }
         signals.notified().await;
-        assert_eq!(signals.take_changed_lists(), keys("q3").into());
-        assert_eq!(signals.take_changed_lists(), HashSet::new());
-        signals.lists_changed(None);
-        assert_eq!(signals.take_changed_lists(), keys("").into());
+        assert_eq!(signals.take_changes(), (keys("q3").into(), lists(&[1])));
+        assert_eq!(signals.take_changes(), Default::default());
+        signals.lists_changed(Change::Own(&["q".to_owned()]));
+        assert_eq!(signals.take_changes(), (keys("").into(), lists(&[0])));
+        signals.lists_changed(Change::All);
+        assert_eq!(signals.take_changes(), (keys("").into(), lists(&[0, 1])));
     }
 
     #[test]

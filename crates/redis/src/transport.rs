@@ -79,6 +79,7 @@ impl AddressList {
     pub fn add(&self, mut transport: RedisTransport) -> RedisTransport {
         transport.endpoint.lost_owners = self.lost_owners.clone();
         transport.endpoint.lost_sessions = self.lost_sessions.clone();
+        transport.endpoint.may_get_keys = Arc::new(true.into());
         transport.refuse_replicas()
     }
 }
@@ -96,9 +97,18 @@ impl FromStr for RedisTransport {
         target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
-        let (logged, lost_owners, lost_sessions, terms) = Default::default();
+        let (logged, may_get_keys, lost_owners, lost_sessions, terms) = Default::default();
         let polling_interval = polling_interval(&urls.first);
-        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, terms, polling_interval };
+        let endpoint = Endpoint {
+            target,
+            keys,
+            logged,
+            may_get_keys,
+            lost_owners,
+            lost_sessions,
+            terms,
+            polling_interval,
+        };
         Ok(RedisTransport { endpoint })
     }
 }

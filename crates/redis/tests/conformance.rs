@@ -59,10 +59,8 @@ mod untracked {
     }
 }
 
-mod long {
-    mod cluster {
-        use crate::conformance::Place;
+mod cluster {
+    use super::Place;
 
-        celeriac_broker::conformance_suite!(Place::tag());
-    }
+    celeriac_broker::conformance_suite!(Place::tag());
 }

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
+mod cluster;
 mod conformance;
 mod countdowns;
 mod expiry;
@@ -14,6 +15,7 @@ mod ledgers;
 mod line;
 mod login;
 mod long;
+mod many_queues;
 mod marks;
 mod old_kombu;
 mod python;

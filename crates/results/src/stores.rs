@@ -53,7 +53,7 @@ const STORES: &[Entry] = &[
             "rediss://",
             "redis+socket://",
             "sentinel://",
-            "redis+cluster://",
+            "rediscluster://",
         ],
         accepts: celeriac_redis_client::serves,
         open: |source| Ok(Arc::new(RedisStore::parse(source.url, source.settings)?)),

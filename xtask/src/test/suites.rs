@@ -28,7 +28,7 @@ pub fn passes(profile: &str, args: &[&str], variables: &[(&str, PathBuf)]) -> Re
     // A test starts a server by itself if none is shared.
     let (servers, folder) = match (profile, args) {
         // `versions.rs` runs this tier of the Python package.
-        ("ci", []) => (SharedServers::start().with_postgres(), None),
+        ("ci", []) => (SharedServers::start().with_postgres().with_redis_cluster(), None),
         ("long", []) => (SharedServers::start().with_postgres().with_redis_cluster(), Some("tests/long")),
         ("clouds", []) => (SharedServers::start().with_clouds(), None),
         _ => (SharedServers::start(), None),

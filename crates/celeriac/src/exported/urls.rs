@@ -93,6 +93,15 @@ fn fill_from(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Str
     Ok(filled + rest)
 }
 
+/// Each scheme without TLS, and how the same URL begins with it.
+const TLS_SCHEMES: [(&str, &str); 5] = [
+    ("amqp", "amqps:"),
+    ("pyamqp", "amqps:"),
+    ("redis", "rediss:"),
+    ("rediscluster", "redisscluster:"),
+    ("redis+cluster", "redisscluster:"),
+];
+
 /// Applies `options`, a URL with the Python app's transport options, to a list of URLs. Each gets the parameters that
 /// it lacks, and the TLS scheme if `options` has that. A URL of another kind of broker stays as it is.
 pub(super) fn with_options(urls: &str, options: &str) -> String {
@@ -103,11 +112,11 @@ pub(super) fn with_options(urls: &str, options: &str) -> String {
             return url;
         }
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
-        for (plain, secure) in [("redis", "rediss:"), ("amqp", "amqps:"), ("pyamqp", "amqps:")] {
-            if scheme.eq_ignore_ascii_case(plain) && address.starts_with(secure) {
-                url = format!("{secure}{rest}");
-                break;
-            }
+        let has_tls = TLS_SCHEMES.iter().any(|(_, secure)| address.starts_with(secure));
+        if let Some((_, secure)) =
+            TLS_SCHEMES.iter().find(|(plain, _)| has_tls && scheme.eq_ignore_ascii_case(plain))
+        {
+            url = format!("{secure}{rest}");
         }
         let lacks = |option: &&str| {
             let name = option.split('=').next().unwrap_or_default();

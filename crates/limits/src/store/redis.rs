@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::url::UrlError;
-use celeriac_redis_client::{Attempt, Connection, Dialect, Target, Urls};
-use redis::{InfoDict, RedisResult, Script};
+use celeriac_redis_client::{Attempt, Connection, Dialect, Target, Urls, remedy_for_cluster};
+use redis::{InfoDict, RedisError, RedisResult, Script};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
@@ -99,7 +99,7 @@ impl Redis {
         access: Access,
     ) -> Result<T, Error> {
         let link = &mut *self.link.lock().await;
-        let mut connection = self.connection(link).await.map_err(|error| self.error(error))?;
+        let mut connection = self.connection(link).await.map_err(|error| self.failure(error))?;
         let is_first_change = access != Access::Read && link.first_counted.is_none();
         if is_first_change && self.target.is_sentinel() {
             let _ = timeout(TIMEOUT, link.replicas.count(&mut connection)).await;
@@ -128,7 +128,7 @@ impl Redis {
             }
             return Err(self.error(format!("no answer in {time:?}")));
         };
-        let answer = answer.map_err(|error| self.error(error))?;
+        let answer = answer.map_err(|error| self.failure(error))?;
         link.connection = Some(connection);
         Ok(answer)
     }
@@ -166,13 +166,24 @@ impl Redis {
     ) -> Result<(T, Vec<Vec<u8>>), Error> {
         let json = serde_json::to_vec(&(CONSTANTS, request)).map_err(|error| self.error(error))?;
         let mut call = script.key(format!("{}celeriac.limits.clock", self.target.prefix()));
-        call.arg(json);
+        // A script finds its other keys as it runs, and would stop half way at one that has left for another node of a
+        // cluster. With a key that never exists, a node refuses the whole script while their slot moves.
+        call.key(self.unused_key()).arg(json);
         messages.iter().for_each(|message| _ = call.arg(*message));
         let invoke = async |mut connection: Connection| call.invoke_async(&mut *connection).await;
         let answer: Vec<Vec<u8>> = self.ask(invoke, access).await?;
         let mut answer = answer.into_iter();
         let json = answer.next().unwrap_or_default();
         Ok((serde_json::from_slice(&json).map_err(|error| self.error(error))?, answer.collect()))
+    }
+
+    fn unused_key(&self) -> String {
+        format!("{}celeriac.limits.nothing", self.target.prefix())
+    }
+
+    fn failure(&self, error: RedisError) -> Error {
+        let remedy = remedy_for_cluster(&error).filter(|_| !self.target.is_cluster());
+        self.error(remedy.unwrap_or_else(|| error.to_string()))
     }
 
     fn error(&self, reason: impl ToString) -> Error {
@@ -220,8 +231,7 @@ impl Backend for Redis {
             };
             // These two calls have no effect. They only show whether the commands are allowed.
             let waited = redis::cmd("WAIT").arg(0).arg(1).exec_async(&mut *connection).await;
-            let unused = format!("{}celeriac.limits.nothing", self.target.prefix());
-            let persisted = redis::cmd("PERSIST").arg(unused).exec_async(&mut *connection).await;
+            let persisted = redis::cmd("PERSIST").arg(self.unused_key()).exec_async(&mut *connection).await;
             let lacks = |outcome: RedisResult<()>| outcome.is_err_and(|error| lacks_command(&error));
             Ok(Some((info, lacks(waited), lacks(persisted))))
         };

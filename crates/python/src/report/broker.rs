@@ -37,10 +37,11 @@ impl Broker {
         // All addresses have the same options.
         let mut seen = HashSet::new();
         unsupported.retain(|line| seen.insert(line.clone()));
-        if url.starts_with("sentinel:") {
-            // As in kombu, all sentinels watch the same master.
+        let of_one_master = ["sentinel:", "rediscluster:", "redisscluster:"];
+        if let Some(scheme) = of_one_master.into_iter().find(|scheme| url.starts_with(scheme)) {
+            // As in kombu, all sentinels watch the same master. So do the nodes of a cluster.
             for other in std::mem::take(&mut alternatives) {
-                if other.starts_with("sentinel:") {
+                if other.starts_with(scheme) {
                     url = format!("{url};{other}");
                 }
             }

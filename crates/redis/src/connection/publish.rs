@@ -16,6 +16,7 @@ use crate::connection_state::ConnectionState;
 use crate::leases::large;
 use crate::reply::number;
 use crate::scripts::Script;
+use crate::signals::Change;
 
 /// How many routes a connection remembers. Each reply to a client has a route of its own.
 const MAX_ROUTES: usize = 1024;
@@ -117,12 +118,11 @@ impl Publisher {
             }
             Err(error) => return Err(error),
         };
+        if answer > 0 {
+            self.state.sessions.lists_changed(Change::Own(&keys));
+        }
         if keys != known {
             self.remember(route, keys);
-        }
-        if answer > 0 && kind != Some(ExchangeKind::Fanout) {
-            // Redis does not notify a connection of its own changes, so wake its sessions. `None` means all lists.
-            self.state.sessions.lists_changed(None);
         }
         if answer == NO_EXCHANGE { Err(Error::NotFound(format!("exchange {exchange}"))) } else { Ok(answer) }
     }

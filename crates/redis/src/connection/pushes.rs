@@ -11,6 +11,7 @@ use crate::channels::Channel;
 use crate::connection_state::ConnectionState;
 use crate::fanout::FanoutSubscriptions;
 use crate::reply::{bytes, text};
+use crate::signals::Change;
 
 /// Runs until the socket is `closed`, and then ends the connection.
 pub(super) async fn run(
@@ -35,10 +36,10 @@ pub(super) async fn run(
                     if keys.iter().any(|key| key.ends_with(HOLDER.as_bytes())) {
                         connection.holder_changed.notify_one();
                     }
-                    connection.sessions.lists_changed(Some(&keys));
+                    connection.sessions.lists_changed(Change::Notified(&keys));
                 }
                 // All keys, as after FLUSHDB.
-                _ => connection.sessions.lists_changed(None),
+                _ => connection.sessions.lists_changed(Change::All),
             },
             PushKind::Message => {
                 if let (Some(channel), Some(payload)) =

@@ -2,14 +2,16 @@
 --
 -- KEYS: the owners, the queues, the leases, their index; each claim's list and handover list; the lists of each queue.
 -- ARGV: the owner, the prefix of tags, the number of the next lease, how many leases fit, how many leases end, how many claims
---       follow; the tags of the leases that end; for each claim: its tag, the suffix of its lease;
+--       follow, from how many lists of a queue to take; the tags of the leases that end; for each claim: its tag, the suffix of its lease;
 --       then for each queue: its name, the suffix of its leases, how many messages fit, whether they are not leased.
 -- Before it stand STEPS, the number of a queue's lists, and EVENLY, whether queues get equal shares (`scripts.rs`).
 --
--- Returns one list: whether more messages are waiting, and then any number of these.
+-- Returns one list. It begins with a list that has, for each queue with more messages, its index and the first step that has
+-- some. Any number of these follow.
 --   a positive number          the index of the queue that the next messages are from
 --   a text                     a message
 --   a negative number          the size of the last message, which is too large for an answer and is leased in any case
+--   { 'released', key }        a list to which a claim has returned a message
 --   { 'undeclared', name }     a queue that is not declared
 --   { 'invalid', name }        a queue of which a key is not a list
 -- Returns nothing when this owner was reaped: nobody would requeue what it takes.
@@ -20,12 +22,14 @@ local call, format, min = redis.call, string.format, math.min
 local OWNERS, QUEUES, UNACKED, INDEX = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local owner, prefix, number, room, ended, claims = ARGV[1], ARGV[2], ARGV[3] + 0, ARGV[4] + 0, ARGV[5] + 0, ARGV[6] + 0
 -- The last argument and the last key that have been read.
-local at, key_at = 6 + ended, 4
+local at, key_at = 7 + ended, 4
+local more = {}
+local answer = { more, nil, nil, nil }
 
 -- The first write removes something in any case, so that a full Redis runs the script (`scripts.rs`).
 if ended > 0 then
-    call('HDEL', UNACKED, unpack(ARGV, 7, at))
-    call('ZREM', INDEX, unpack(ARGV, 7, at))
+    call('HDEL', UNACKED, unpack(ARGV, 8, at))
+    call('ZREM', INDEX, unpack(ARGV, 8, at))
 else
     call('ZREM', OWNERS, '')
 end
@@ -33,8 +37,10 @@ end
 -- A claimed message returns to the front of its list. No other client can take it before this script ends.
 for _ = 1, claims do
     local tag, suffix, to, handover = ARGV[at + 1], ARGV[at + 2], KEYS[key_at + 1], KEYS[key_at + 2]
-    hand_back(handover, to)
-    local lease = call('HGET', UNACKED, tag)
+    local handed_back, lease = hand_back(handover, to), call('HGET', UNACKED, tag)
+    if handed_back > 0 or lease then
+        answer[#answer + 1] = { 'released', to }
+    end
     if lease then
         call('RPUSH', to, lease:sub(2, -1 - #suffix))
         call('HDEL', UNACKED, tag)
@@ -44,20 +50,20 @@ for _ = 1, claims do
 end
 
 if at == #ARGV then
-    return { 0 }
+    return answer
 end
 local last_seen = tonumber(call('ZSCORE', OWNERS, owner) or 0)
 if last_seen <= 0 then
     return false
 end
 
--- A queue has a list for each step of priority, KEYS[queue.keys + step]. queue[step] is the length of that list, until
--- `share_out` limits it to the queue's room. An undeclared queue has no room.
-local answer, queues, last_step = { 0, nil, nil, nil }, { nil }, 0
+-- A queue has a list for each step of priority, KEYS[queue.keys + step]. queue[step] is the length of that list.
+-- An undeclared queue has no room.
+local queues, last_step = { nil }, 0
 for first = at + 1, #ARGV, 4 do
     local name, suffix, fit, no_ack = ARGV[first], ARGV[first + 1], ARGV[first + 2] + 0, ARGV[first + 3] == '1'
     local row = call('HGET', QUEUES, name)
-    local queue = { 0, row = row, suffix = suffix, no_ack = no_ack, keys = key_at, room = row and fit or 0, left = 0, share = 0 }
+    local queue = { 0, row = row, suffix = suffix, no_ack = no_ack, keys = key_at, room = row and fit or 0, wanted = 0, share = 0 }
     if not row then
         answer[#answer + 1] = { 'undeclared', name }
     end
@@ -67,7 +73,7 @@ for first = at + 1, #ARGV, 4 do
         step = step + 1
         local length = redis.pcall('LLEN', KEYS[key_at + step])
         if type(length) == 'number' then
-            queue[step], queue.left, unseen = length, queue.left + length, length > 0 and unseen - 1 or unseen
+            queue[step], unseen = length, length > 0 and unseen - 1 or unseen
         elseif length.err:find('WRONGTYPE') then
             -- A key that is not a list counts as empty.
             answer[#answer + 1], unseen = { 'invalid', name }, unseen - 1
@@ -84,21 +90,21 @@ local function share_out(step, free)
     local unserved = 0
     for index = 1, #queues do
         local queue = queues[index]
-        queue.share, queue[step] = 0, min(queue[step] or 0, queue.room)
-        unserved = queue[step] > 0 and unserved + 1 or unserved
+        queue.share, queue.wanted = 0, min(queue[step] or 0, queue.room)
+        unserved = queue.wanted > 0 and unserved + 1 or unserved
     end
     while unserved > 0 do
         local each = EVENLY and math.max(1, math.floor(free / unserved)) or free
         unserved = 0
         for index = 1, #queues do
             local queue = queues[index]
-            local more = queue[step] - queue.share
+            local added = queue.wanted - queue.share
             if not queue.no_ack then
-                more = min(more, each, free)
-                free = free - more
+                added = min(added, each, free)
+                free = free - added
             end
-            queue.share = queue.share + more
-            unserved = queue.share < queue[step] and unserved + 1 or unserved
+            queue.share = queue.share + added
+            unserved = queue.share < queue.wanted and unserved + 1 or unserved
         end
         if free == 0 then
             return
@@ -143,7 +149,7 @@ local function take(queue, from)
     return taken
 end
 
-for step = 1, last_step do
+for step = 1, min(last_step, ARGV[7] + 0) do
     share_out(step, room)
     for index = 1, #queues do
         local queue = queues[index]
@@ -161,16 +167,19 @@ for step = 1, last_step do
             if taken == 0 then
                 answer[#answer] = nil
             end
-            queue.room, queue.left, queue.is_changed = queue.room - taken, queue.left - taken, true
+            queue.room, queue[step], queue.is_changed = queue.room - taken, queue[step] - taken, true
             room = queue.no_ack and room or room - taken
         end
     end
 end
 
 for index = 1, #queues do
-    local queue = queues[index]
-    if queue.left > 0 then
-        answer[1] = 1
+    local queue, first = queues[index], 1
+    while first <= last_step and (queue[first] or 0) == 0 do
+        first = first + 1
+    end
+    if first <= last_step then
+        more[#more + 1], more[#more + 2] = index, first
         local expires = queue.row and queue.row:match('^(%d+)|')
         for step = 1, expires and STEPS or 0 do
             call('PEXPIRE', KEYS[queue.keys + step], expires)

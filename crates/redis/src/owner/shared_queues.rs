@@ -13,6 +13,7 @@ use redis::Value;
 use super::redis_lock::RedisLock;
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
+use crate::signals::Change;
 
 /// Time between two sweeps; of all owners, one sweeps.
 const INTERVAL: Duration = Duration::from_secs(3600);
@@ -49,8 +50,8 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
         let mut lists = client.keys.lists(queue).collect();
         if_permitted(client.call_with(&client.scripts.forget_empty_lists, &mut lists, |call| call).await)?;
     }
-    // Redis does not notify a connection of its own changes, and has stopped tracking these lists for it.
-    connection.sessions.lists_changed(/* all lists */ None);
+    // Redis has stopped tracking these lists for this connection too, without a notification.
+    connection.sessions.lists_changed(Change::All);
     for queue in &queues {
         if_permitted(client.call(&client.scripts.untrack_bindings, |call| call.arg(queue)).await)?;
     }
@@ -67,7 +68,7 @@ pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) ->
     let moved = client.call_with(&client.scripts.empty_handover, &mut keys, |call| call).await;
     let has_moved = if_permitted(moved)? != Value::Int(0);
     if has_moved {
-        connection.sessions.lists_changed(/* all lists */ None);
+        connection.sessions.lists_changed(Change::Own(&keys));
     }
     Ok(has_moved)
 }

@@ -9,6 +9,7 @@
 //! messages to the fronts of their lists, from where it takes them like any other.
 
 mod deliver;
+mod look;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -19,18 +20,17 @@ use celeriac_broker::{Error, Event, Prefetch, Settlement, Subscription};
 use tokio::sync::mpsc;
 
 use super::command::Reply;
-use super::held::{ConsumedQueue, HeldDeliveries, MAX_FETCH, PendingSettlements};
+use super::held::{ConsumedQueue, HeldDeliveries, PendingSettlements};
 use super::large::LargeMessages;
 use super::line::Line;
 use super::passed::PassedCountdowns;
 use super::polling::Polling;
 use super::queues::ConsumedQueues;
 use super::renewal::LeaseRenewal;
-use super::session_leases::{Batch, SessionLeases};
+use super::session_leases::{Request, SessionLeases};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::fanout::FanoutSubscriptions;
-use crate::options::Order;
 use crate::signals::Signals;
 
 /// The tags of the last deliveries, each with the `delivery_tag` that kombu has given its message.
@@ -145,6 +145,7 @@ impl Consumer {
 
     pub(super) async fn unsubscribe(&mut self, queue: &str) -> Result<(), Error> {
         self.line.remove(|name| name == queue);
+        self.polling.candidates.remove(queue);
         self.release_claims().await?;
         self.queues.unsubscribe(queue).await
     }
@@ -154,29 +155,7 @@ impl Consumer {
     async fn release_claims(&self) -> Result<(), Error> {
         // `has_ended` says that a blocking wait has ended whose claim is not released yet.
         if self.line.has_ended() {
-            self.leases.settle_and_fetch(&[], &self.line.claims(), &self.held, &[]).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn read_notifications(&mut self) {
-        let lists = self.signals.take_changed_lists();
-        // False if the session ignores these notifications, because it waits in line at their lists.
-        if self.line.lists_changed(&lists) {
-            self.polling.notify(&lists);
-        }
-    }
-
-    /// Looks at the lengths of the lists that have room, in case a notification was lost or ignored.
-    pub(super) async fn poll(&mut self) -> Result<(), Error> {
-        let queues: Vec<_> =
-            self.queues.with_lists().filter(|queue| self.held.has_room(queue)).cloned().collect();
-        self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
-        // After an ignored notification ("muted"), a dead socket may have claimed the message. A fetch releases it.
-        self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
-        self.polling.poll(&self.connection.client, &queues).await?;
-        if !self.polling.is_due {
-            queues.iter().for_each(|queue| self.line.emptied(queue));
+            self.leases.settle_and_fetch(&[], &self.line.claims(), &self.held, &Request::default()).await?;
         }
         Ok(())
     }
@@ -223,22 +202,19 @@ impl Consumer {
             }
             self.leases.requeue(&requeued).await.map_err(as_loss)?;
         }
-        let queues = match self.polling.is_due && !self.polling.is_refused {
-            true => self.queues_to_fetch(),
-            false => Vec::new(),
-        };
+        let request = self.plan_fetch().await?;
         // A claim whose wait has ended may hold a message that no other worker sees, so it is released even without room.
         let must_release = self.line.has_ended() && !self.polling.is_refused;
-        let touches_lists = !queues.is_empty() || must_release;
+        let touches_lists = !request.queues.is_empty() || must_release;
         if finished.is_empty() && !touches_lists {
             return Ok(());
         }
         let claims = if touches_lists { self.line.claims() } else { Vec::new() };
-        match self.leases.settle_and_fetch(&finished, &claims, &self.held, &queues).await {
+        match self.leases.settle_and_fetch(&finished, &claims, &self.held, &request).await {
             Ok(_) if !touches_lists => Ok(()),
             Ok(batch) => {
-                self.record_fetch(&queues, &batch);
-                self.deliver_batch(&queues, batch).await
+                self.record_fetch(&request, &batch);
+                self.deliver_batch(&request.queues, batch).await
             }
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut self.polling.is_refused, true) {
@@ -253,44 +229,11 @@ impl Consumer {
     }
 
     async fn end_leases(&self, finished: &[u64]) -> Result<(), Error> {
-        self.leases.settle_and_fetch(finished, &[], &self.held, &[]).await.map(drop).map_err(as_loss)
-    }
-
-    /// The queues that have room, each with how many messages to take at most, in the order in which they are served.
-    fn queues_to_fetch(&self) -> Vec<(ConsumedQueue, usize)> {
-        let mut queues: Vec<_> = self
-            .queues
-            .with_lists()
-            .filter(|queue| self.held.has_room(queue))
-            .map(|queue| (queue.clone(), self.held.room(queue).min(MAX_FETCH)))
-            .collect();
-        if self.connection.client.keys.options.queue_order_strategy == Order::Sorted {
-            queues.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
-        }
-        queues
-    }
-
-    /// Records what a script has found. `line` counts the notifications whose messages other consumers have taken.
-    fn record_fetch(&mut self, queues: &[(ConsumedQueue, usize)], batch: &Batch) {
-        self.polling.is_due = batch.has_more;
-        self.polling.has_skipped = queues.len() < self.queues.with_lists().count();
-        self.polling.restart_interval();
-        self.line.released();
-        if !batch.has_more {
-            queues.iter().for_each(|(queue, _)| self.line.emptied(queue));
-        }
-        // Read before `served` resets them: a notification of a message of this batch must not count as one that
-        // another consumer has taken, which would make the session wait in line.
-        self.read_notifications();
-        let served = || {
-            batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
-        };
-        served().for_each(|(queue, _)| self.line.served(queue));
-        if self.connection.client.keys.options.queue_order_strategy == Order::RoundRobin {
-            self.queues.rotate(|name| {
-                served().filter(|(queue, _)| *queue.name == *name).map(|(_, count)| count).sum()
-            });
-        }
+        self.leases
+            .settle_and_fetch(finished, &[], &self.held, &Request::default())
+            .await
+            .map(drop)
+            .map_err(as_loss)
     }
 
     pub(super) async fn close(&mut self) {

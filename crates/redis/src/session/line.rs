@@ -36,6 +36,7 @@ use super::claim::{Claim, Turn};
 use super::held::ConsumedQueue;
 use crate::connection_state::ConnectionState;
 use crate::error::is_denied;
+use crate::signals::List;
 
 /// At how many lists a session waits at once, with notifications and without. Hosted servers limit the connections.
 const MAX_WAITS: usize = 3;
@@ -275,11 +276,12 @@ impl Line {
         self.waits.join_next_with_id().await
     }
 
-    /// Records the end of a wait. Returns whether its list may have a message for the session.
-    pub(super) fn finish(&mut self, ended: Ended) -> bool {
-        let Ok((id, turn)) = ended else { return false };
+    /// Records the end of a wait. Returns its list if that may have a message for the session.
+    pub(super) fn finish(&mut self, ended: Ended) -> Option<List> {
+        let (id, turn) = ended.ok()?;
         let is_its = |place: &&mut Place| place.wait.as_ref().is_some_and(|wait| wait.id() == id);
-        let Some(place) = self.places.iter_mut().find(is_its) else { return false };
+        let place = self.places.iter_mut().find(is_its)?;
+        let list = (place.queue.name.clone(), place.step);
         place.wait = None;
         let may_have_message = turn.as_ref().map_or(true, |turn| turn.has_message);
         self.ended.extend(may_have_message.then(|| place.claim.clone()));
@@ -300,7 +302,7 @@ impl Line {
                 place.not_before = Instant::now() + place.pauses.pause();
             }
         }
-        may_have_message
+        may_have_message.then_some(list)
     }
 
     /// Whether a claim has to be released even if there is nothing to fetch.

@@ -19,6 +19,7 @@ use super::queues::ConsumedQueues;
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::reply::{array, number};
+use crate::signals::Change;
 
 /// The most countdowns in a run. A pass begins whenever the worker has received this many from one queue.
 const RUN: u64 = 256;
@@ -180,8 +181,7 @@ impl PassedCountdowns {
         });
         call.await?;
         taken.remove(self.session, [numbers.clone()]);
-        // Redis does not notify a connection of its own changes, so this wakes the sessions of all lists (`None`).
-        sessions.lists_changed(None);
+        sessions.lists_changed(Change::Own(&queue.lists));
         Ok(())
     }
 

@@ -11,14 +11,19 @@
 //! | has notifications, or waits in line at all its lists (`line.rs`) | 1 s after a fetch, and then at doubling intervals up to 10 s |
 //! | has neither | ten times as often |
 //! | is idle, and may doze (`pulse.rs`) | once in each doze, or every 5 minutes if it waits in line at all its lists |
+//!
+//! With many queues, a poll is a *scan*, which finds the candidates for a fetch (`candidates.rs`). A busy session scans too,
+//! since its fetches read only these. With notifications, each scan looks at the next few queues only.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep_until};
 
+use super::candidates::Candidates;
 use super::held::ConsumedQueue;
 use crate::client::RedisClient;
 use crate::pulse::{INTERVAL, Pulse};
@@ -31,10 +36,15 @@ const MAX_INTERVAL: Duration = Duration::from_secs(10);
 const IN_LINE_INTERVAL: Duration = Duration::from_secs(300);
 /// How many times as often the lists are polled when that is the only way to find a message.
 const UNWATCHED_FACTOR: u32 = 10;
+/// How many queues one command of a scan looks at.
+const SCANNED_TOGETHER: usize = 16;
+/// The least time between two scans for each queue, if they look at all.
+const TIME_PER_QUEUE: Duration = Duration::from_micros(500);
 
 pub(super) struct Polling {
     /// The lists may have messages.
     pub is_due: bool,
+    pub candidates: Candidates,
     /// The last fetch left out a queue that had no room, and that may have messages.
     pub has_skipped: bool,
     /// Redis refuses to hand out messages. It is asked again at the next poll.
@@ -48,6 +58,9 @@ pub(super) struct Polling {
     polled: Instant,
     /// Whether the last poll also looked for deleted queues.
     counted_queues: bool,
+    next_scan: Instant,
+    /// With notifications, the last queue that was scanned. They take turns by their names.
+    last_scanned: Arc<str>,
 }
 
 impl Polling {
@@ -55,6 +68,7 @@ impl Polling {
         let now = Instant::now();
         Polling {
             is_due: false,
+            candidates: Candidates::default(),
             has_skipped: false,
             is_refused: false,
             has_notifications: true,
@@ -63,6 +77,8 @@ impl Polling {
             fetched: now,
             polled: now,
             counted_queues: false,
+            next_scan: now,
+            last_scanned: Arc::default(),
         }
     }
 
@@ -97,23 +113,56 @@ impl Polling {
         }
     }
 
-    /// Finds out with one command whether to fetch from these queues.
-    pub(super) async fn poll(&mut self, client: &RedisClient, queues: &[ConsumedQueue]) -> Result<(), Error> {
+    /// Finds out whether to fetch from these queues.
+    pub(super) async fn poll(
+        &mut self,
+        client: &RedisClient,
+        queues: &[&ConsumedQueue],
+        are_many: bool,
+    ) -> Result<(), Error> {
         (self.polled, self.is_refused) = (Instant::now(), false);
         let is_notified = std::mem::take(&mut self.is_notified);
-        if self.is_due || queues.is_empty() {
-            self.is_due = true;
+        self.is_due |=
+            queues.is_empty() || (are_many && queues.iter().any(|queue| self.candidates.has(queue)));
+        if self.is_due {
+            return Ok(());
+        } else if are_many {
+            return self.scan(client, queues.iter().copied()).await;
+        }
+        self.counted_queues = is_notified || !self.counted_queues;
+        self.is_due = has_news(client, queues, self.counted_queues).await?;
+        Ok(())
+    }
+
+    /// Looks for further candidates among these queues, if the last scan was long enough ago.
+    pub(super) async fn scan(
+        &mut self,
+        client: &RedisClient,
+        queues: impl Iterator<Item = &ConsumedQueue>,
+    ) -> Result<(), Error> {
+        if Instant::now() < self.next_scan {
             return Ok(());
         }
-        // `EXISTS` counts existing keys. Redis deletes an empty list, and a queue's set of consumers goes with the
-        // queue. So the count equals the number of sets unless a message has come or a queue is gone. Both at once
-        // cancel out, so every second poll omits the sets.
-        self.counted_queues = is_notified || !self.counted_queues;
-        let counted = if self.counted_queues { queues } else { &[] };
-        let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());
-        let keys: Vec<_> =
-            lists.chain(counted.iter().map(|queue| client.keys.consumers(&queue.name))).collect();
-        self.is_due = client.count_existing(&keys).await? != Some(counted.len());
+        let mut queues: Vec<_> = queues.filter(|queue| !self.candidates.has(queue)).collect();
+        let mut pause = (TIME_PER_QUEUE * queues.len() as u32).max(MIN_INTERVAL / UNWATCHED_FACTOR);
+        let mut ends_round = true;
+        if self.has_notifications {
+            queues.retain(|queue| queue.name > self.last_scanned);
+            queues.sort_unstable_by_key(|queue| &queue.name);
+            (ends_round, pause) = (queues.len() <= SCANNED_TOGETHER, MAX_INTERVAL - INTERVAL);
+            queues.truncate(SCANNED_TOGETHER);
+            self.last_scanned =
+                queues.last().filter(|_| !ends_round).map(|queue| queue.name.clone()).unwrap_or_default();
+        }
+        let groups = queues.chunks(SCANNED_TOGETHER);
+        let found =
+            try_join_all(groups.clone().map(|group| has_news(client, group, self.counted_queues))).await?;
+        for queue in groups.zip(found).filter(|(_, has_news)| *has_news).flat_map(|(group, _)| group) {
+            self.candidates.add((queue.name.clone(), 0));
+            self.is_due = true;
+        }
+        self.counted_queues ^= ends_round;
+        self.next_scan = Instant::now() + pause;
         Ok(())
     }
 
@@ -125,4 +174,19 @@ impl Polling {
         self.fetched = Instant::now();
         self.polled = self.fetched;
     }
+}
+
+/// Finds out with one command whether any of these queues has a message, or with `counts_queues` is deleted.
+async fn has_news(
+    client: &RedisClient,
+    queues: &[&ConsumedQueue],
+    counts_queues: bool,
+) -> Result<bool, Error> {
+    // `EXISTS` counts existing keys. Redis deletes an empty list, and a queue's set of consumers goes with the
+    // queue. So the count equals the number of sets unless a message has come or a queue is gone. Both at once
+    // cancel out, so every second poll omits the sets.
+    let counted = if counts_queues { queues } else { &[] };
+    let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());
+    let keys: Vec<_> = lists.chain(counted.iter().map(|queue| client.keys.consumers(&queue.name))).collect();
+    Ok(client.count_existing(&keys).await? != Some(counted.len()))
 }

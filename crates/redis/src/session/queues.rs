@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use celeriac_broker::{Error, Subscription};
 
+use super::candidates::FEW;
 use super::held::ConsumedQueue;
 use super::line::Line;
 use super::polling::Polling;
@@ -22,6 +23,8 @@ pub(super) struct ConsumedQueues {
     queues: Vec<ConsumedQueue>,
     /// Whether any queue has lists in Redis; one of a fan-out exchange has none.
     pub has_lists: bool,
+    /// Whether more than [`FEW`] have.
+    pub are_many: bool,
 }
 
 impl ConsumedQueues {
@@ -31,7 +34,15 @@ impl ConsumedQueues {
         signals: Arc<Signals>,
         session: u64,
     ) -> Self {
-        ConsumedQueues { connection, fanout, signals, session, queues: Vec::new(), has_lists: false }
+        ConsumedQueues {
+            connection,
+            fanout,
+            signals,
+            session,
+            queues: Vec::new(),
+            has_lists: false,
+            are_many: false,
+        }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&ConsumedQueue> {
@@ -89,11 +100,15 @@ impl ConsumedQueues {
         // Lists need Redis's notifications of changes, or else more frequent polls. A fan-out queue has no lists.
         polling.has_notifications &= self.fanout.has_queue(name) || client.is_tracking().await;
         polling.is_due = true;
+        polling.candidates.add((queue.name.clone(), 0));
         if has_line {
             line.add(&queue, consumers);
         }
+        if !self.fanout.has_queue(name) {
+            self.signals.watch(&queue.name, &queue.lists);
+        }
         self.queues.push(queue);
-        self.watch_lists();
+        self.count_lists();
         Ok(())
     }
 
@@ -119,16 +134,16 @@ impl ConsumedQueues {
     }
 
     fn remove(&mut self, name: &str) {
-        self.queues.retain(|queue| *queue.name != *name);
+        self.queues
+            .extract_if(.., |queue| *queue.name == *name)
+            .for_each(|queue| self.signals.unwatch(&queue.lists));
         self.signals.with_fanout(|buffer| buffer.remove_queue(name));
-        self.watch_lists();
+        self.count_lists();
     }
 
-    /// Asks for notifications of the lists that are consumed now.
-    fn watch_lists(&mut self) {
-        let has_lists = self.with_lists().next().is_some();
-        self.has_lists = has_lists;
-        self.signals.watch(self.with_lists().flat_map(|queue| queue.lists.iter().cloned()));
+    fn count_lists(&mut self) {
+        let count = self.with_lists().take(FEW + 1).count();
+        (self.has_lists, self.are_many) = (count > 0, count > FEW);
     }
 
     async fn leave(&self, name: &str) -> Result<(), Error> {

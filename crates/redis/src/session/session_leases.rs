@@ -19,6 +19,7 @@ use crate::error::is_temporary;
 use crate::leases::format::suffix;
 use crate::leases::{self, MAX_ENDED};
 use crate::reply::{array, number, text};
+use crate::signals::Change;
 use crate::{owner, taken};
 
 /// Takes, renews and ends leases. A delivery's tag is the last part of its lease's tag.
@@ -29,11 +30,22 @@ pub(super) struct SessionLeases {
     prefix: String,
 }
 
+/// What one script is to take.
+#[derive(Default)]
+pub(super) struct Request {
+    /// Each with the most messages, in the order in which they are served.
+    pub queues: Vec<(ConsumedQueue, usize)>,
+    /// It takes nothing from a queue's lists after this one.
+    pub last_step: Option<usize>,
+}
+
 /// What one script has taken.
 #[derive(Default)]
 pub(super) struct Batch {
-    /// Whether the lists have more messages.
-    pub has_more: bool,
+    /// The queues that have more messages, each by its position in the request, with the first list that has some.
+    pub more: Vec<(usize, usize)>,
+    /// The lists to which claims have returned messages.
+    pub released: Vec<String>,
     /// Messages by the position of their queue in the request.
     pub groups: Vec<(usize, Vec<Taken>)>,
     /// Queues that do not exist any more.
@@ -59,20 +71,20 @@ impl SessionLeases {
         format!("{}{tag}", self.prefix)
     }
 
-    /// Ends the `finished` leases, and takes messages of `queues`, each up to its limit. `claims` hold the messages
+    /// Ends the `finished` leases, and takes the messages of the `request`. `claims` hold the messages
     /// that blocking pops have taken by way of a temporary `handover` list; these first return to their lists' fronts.
     pub(super) async fn settle_and_fetch(
         &self,
         mut finished: &[u64],
         claims: &[&Claim],
         held: &HeldDeliveries,
-        queues: &[(ConsumedQueue, usize)],
+        request: &Request,
     ) -> Result<Batch, Error> {
         while let Some((first, rest @ [_, ..])) = finished.split_at_checked(MAX_ENDED) {
-            self.run_script(first, &[], held, &[]).await?;
+            self.run_script(first, &[], held, &Request::default()).await?;
             finished = rest;
         }
-        self.run_script(finished, claims, held, queues).await
+        self.run_script(finished, claims, held, request).await
     }
 
     async fn run_script(
@@ -80,7 +92,7 @@ impl SessionLeases {
         finished: &[u64],
         claims: &[&Claim],
         held: &HeldDeliveries,
-        queues: &[(ConsumedQueue, usize)],
+        Request { queues, last_step }: &Request,
     ) -> Result<Batch, Error> {
         let client = &self.connection.client;
         let claimed = claims.iter().flat_map(|claim| [&claim.list, &claim.handover]);
@@ -89,6 +101,7 @@ impl SessionLeases {
         let call = client.call_or_lose(&client.scripts.settle_and_fetch, &keys, |call| {
             call.arg(&self.connection.owner).arg(&self.prefix).arg(held.next_tag()).arg(held.total_room());
             call.arg(finished.len()).arg(claims.len());
+            call.arg(last_step.map_or(client.keys.options.priority_steps.len(), |step| step + 1));
             for tag in finished {
                 call.arg(self.name(*tag));
             }
@@ -120,6 +133,12 @@ impl SessionLeases {
         let batch =
             Batch::read(answer).ok_or_else(|| Error::Lost("unexpected reply from Redis".to_owned()))?;
         taken.remove(self.session, finished.iter().map(taken::one).chain(batch.unleased(queues, possible)));
+        // A list of the request is read already, and tracked again.
+        let is_unread = |list: &&String| !queues.iter().any(|(queue, _)| queue.lists.contains(list));
+        let unread: Vec<_> = batch.released.iter().filter(is_unread).cloned().collect();
+        if !unread.is_empty() {
+            self.connection.sessions.lists_changed(Change::Own(&unread));
+        }
         Ok(batch)
     }
 
@@ -169,11 +188,14 @@ impl Batch {
         unleased
     }
 
-    /// Reads the answer of `settle_and_fetch.lua`: `has_more`, and then a flat list. A positive number begins the
-    /// messages of that queue (from 1), a negative one is a large message's size, and a pair names a faulty queue.
+    /// Reads the answer of `settle_and_fetch.lua`: `more`, and then a flat list. A positive number begins the
+    /// messages of that queue (from 1), a negative one is a large message's size, and a pair names a list or a queue.
     fn read(answer: Value) -> Option<Self> {
         let mut items = array(answer).into_iter();
-        let mut batch = Batch { has_more: number(&items.next()?)? == 1, ..Batch::default() };
+        let position = |value: &Value| usize::try_from(number(value)? - 1).ok();
+        let more = array(items.next()?);
+        let more = more.as_chunks().0.iter().map(|[queue, step]| position(queue).zip(position(step)));
+        let mut batch = Batch { more: more.collect::<Option<_>>()?, ..Batch::default() };
         for item in items {
             match item {
                 Value::Int(queue @ 1..) => batch.groups.push((usize::try_from(queue - 1).ok()?, Vec::new())),
@@ -182,6 +204,7 @@ impl Batch {
                 fault => {
                     let [kind, queue] = <[Value; 2]>::try_from(array(fault)).ok()?.map(text);
                     match kind?.as_str() {
+                        "released" => batch.released.push(queue?),
                         "undeclared" => batch.deleted.push(queue?),
                         _ => drop(batch.invalid.insert(queue?)),
                     }

@@ -51,7 +51,7 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
         // Comes first: however busy the session is, no lease may expire.
         () = consumer.renewal.due(), if renews => consumer.renew_leases().await.map_err(End::Lost)?,
         // A blocking pop (`line.rs`) has ended. That is urgent, since its message is hidden from all other workers.
-        Some(ended) = consumer.line.next() => consumer.polling.is_due |= consumer.line.finish(ended),
+        Some(ended) = consumer.line.next() => consumer.finish_wait(ended),
         () = consumer.signals.notified() => {}
         command = commands.recv() => execute(consumer, command).await?,
         // The transfer of a large message over its own socket has ended.

@@ -70,7 +70,7 @@ pub struct RedisStore {
 impl RedisStore {
     /// The store of a URL: `redis://user:password@host:port/db`, `rediss://` (feature `redis-tls`),
     /// `redis+socket:///path?virtual_host=db`, `sentinel://a:26379;sentinel://b:26379/db?master_name=name`,
-    /// `redis+cluster://a:6379,b:6379`.
+    /// `rediscluster://a:6379,b:6379`.
     ///
     /// The store connects when it is first used. It can be created anywhere, but it must be used in a tokio
     /// runtime. If several runtimes use it and one ends, the others continue its work. A runtime that is

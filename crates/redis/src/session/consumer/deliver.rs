@@ -46,6 +46,7 @@ impl Consumer {
             let _ = self.inbox.send(Event::Cancelled { queue: queue.clone() });
             // The session no longer blocks on the lists of that queue.
             self.line.remove(|name| name == queue);
+            self.polling.candidates.remove(&queue);
             self.queues.remove_deleted(&queue).await?;
         }
         Ok(())

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use celeriac_redis_client::{Attempt, Connection as Socket, Target, code, is_lost, is_misplaced};
+use celeriac_redis_client::{
+    Attempt, Connection as Socket, Target, code, is_lost, is_misplaced, is_moving, remedy_for_cluster,
+};
 use redis::{Cmd, ErrorKind, RedisError, RedisResult, RetryMethod};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -180,7 +182,10 @@ impl Connection {
     }
 
     pub(super) fn unavailable(&self, error: &RedisError) -> Error {
-        Error::unavailable(self.display_url(), error)
+        match remedy_for_cluster(error).filter(|_| !self.target.is_cluster()) {
+            Some(remedy) => Error::unavailable(self.display_url(), remedy),
+            None => Error::unavailable(self.display_url(), error),
+        }
     }
 
     pub(super) fn closed(&self) -> Error {
@@ -189,14 +194,15 @@ impl Connection {
 }
 
 /// Whether another server may have the keys, so that the connection must be replaced. A server that still
-/// loads its data will have them.
+/// loads its data will have them, and one that is giving them away says when it has.
 fn is_on_another_server(error: &RedisError) -> bool {
-    is_misplaced(error) && code(error) != Some("LOADING")
+    is_misplaced(error) && code(error) != Some("LOADING") && !is_moving(error)
 }
 
-/// Whether Redis refuses the command only for a while: it loads its data, fails over, runs a script, or is full.
+/// Whether Redis refuses the command only for a while: it loads its data, fails over, moves the keys, runs a script, or is full.
 fn is_busy(error: &RedisError) -> bool {
     matches!(error.retry_method(), RetryMethod::WaitAndRetry)
+        || is_moving(error)
         || matches!(code(error), Some("OOM" | "MISCONF" | "NOREPLICAS" | "BUSY"))
 }
 

@@ -1,0 +1,63 @@
+//! What a Redis Cluster does unlike one server.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use celeriac_broker::backoff::Backoff;
+use celeriac_redis_client::{is_lost, is_moving, remedy_for_cluster};
+use redis::{Cmd, RedisError, RedisResult, Value, cmd};
+use tokio::time::{Instant, sleep};
+
+use super::RedisClient;
+use crate::endpoint::Endpoint;
+use crate::error::connect_error;
+
+/// How long a command waits for a slot that moves. The connection then counts as lost.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The first and the longest pause between its attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+
+impl RedisClient {
+    /// Repeats a command that a node has refused because the slot of its keys moves.
+    pub(super) async fn send_after_move(&self, command: &Cmd) -> RedisResult<Value> {
+        let (end, mut pauses) = (Instant::now() + PATIENCE, Backoff::new(PAUSES.0, PAUSES.1));
+        loop {
+            sleep(pauses.pause()).await;
+            match self.send_once(command).await {
+                Err(error) if is_moving(&error) && Instant::now() < end => {}
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Whether the server knows `PSUBSCRIBE`; a serverless one does not. Without a pattern, the command has no effect
+    /// and needs no permission, so all users get the same answer.
+    pub(super) async fn knows_patterns(&self) -> RedisResult<bool> {
+        match self.send(&cmd("PSUBSCRIBE")).await {
+            Err(error) if is_lost(&error) => Err(error),
+            answer => Ok(!answer.is_err_and(|error| error.to_string().contains("unknown command"))),
+        }
+    }
+
+    /// Fails if the URL names one server, and that is a node of a cluster which does not have all keys.
+    pub(super) async fn require_all_keys(&self) -> RedisResult<()> {
+        let keys = [self.keys.unacked(), self.keys.unacked_index()];
+        match self.send(cmd("EVAL").arg("return 0").arg(keys.len()).arg(&keys)).await {
+            Err(error) if remedy_for_cluster(&error).is_some() => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The error of a connection that could not be opened. It names the remedy if a URL of one server has led to a cluster.
+pub(super) fn refusal(endpoint: &Endpoint, error: &RedisError) -> Error {
+    let broker = endpoint.target.display_url();
+    match remedy_for_cluster(error).filter(|_| !endpoint.target.is_cluster()) {
+        None => connect_error(broker, error),
+        Some(reason) if error.code() == Some("MOVED") && endpoint.may_get_keys.load(Relaxed) => {
+            Error::Connect { broker: broker.to_owned(), reason }
+        }
+        Some(reason) => Error::AccessRefused { broker: broker.to_owned(), reason },
+    }
+}

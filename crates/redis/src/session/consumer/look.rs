@@ -1,0 +1,94 @@
+//! Keeps track of where messages may wait, and plans each fetch by that.
+
+use celeriac_broker::Error;
+
+use super::Consumer;
+use crate::options::Order;
+use crate::session::candidates::Choice;
+use crate::session::held::{ConsumedQueue, MAX_FETCH};
+use crate::session::line::Ended;
+use crate::session::session_leases::{Batch, Request};
+
+impl Consumer {
+    pub(crate) fn read_notifications(&mut self) {
+        let (names, lists) = self.signals.take_changes();
+        lists.into_iter().for_each(|list| self.polling.candidates.add(list));
+        // False if the session ignores these notifications, because it waits in line at their lists.
+        if self.line.lists_changed(&names) {
+            self.polling.notify(&names);
+        }
+    }
+
+    pub(crate) fn finish_wait(&mut self, ended: Ended) {
+        if let Some(list) = self.line.finish(ended) {
+            self.polling.candidates.add(list);
+            self.polling.is_due = true;
+        }
+    }
+
+    /// Looks at the lengths of the lists that have room, in case a notification was lost or ignored.
+    pub(crate) async fn poll(&mut self) -> Result<(), Error> {
+        let queues: Vec<_> = self.queues.with_lists().filter(|queue| self.held.has_room(queue)).collect();
+        self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
+        // After an ignored notification ("muted"), a dead socket may have claimed the message. A fetch releases it.
+        self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
+        self.polling.poll(&self.connection.client, &queues, self.queues.are_many).await?;
+        if !self.polling.is_due && !self.queues.are_many {
+            queues.iter().for_each(|queue| self.line.emptied(queue));
+        }
+        Ok(())
+    }
+
+    /// What the next script is to fetch. That is nothing unless a fetch is due.
+    pub(super) async fn plan_fetch(&mut self) -> Result<Request, Error> {
+        if !self.polling.is_due || self.polling.is_refused {
+            return Ok(Request::default());
+        }
+        let mut queues: Vec<_> = self.queues.with_lists().filter(|queue| self.held.has_room(queue)).collect();
+        if queues.is_empty() {
+            return Ok(Request::default());
+        }
+        self.polling.has_skipped = queues.len() < self.queues.with_lists().count();
+        if self.connection.client.keys.options.queue_order_strategy == Order::Sorted {
+            queues.sort_by_key(|queue| &queue.name);
+        }
+        let Choice { queues, last_step } = if self.queues.are_many {
+            self.polling.scan(&self.connection.client, queues.iter().copied()).await?;
+            self.polling.candidates.choose(queues)
+        } else {
+            Choice { queues, last_step: None }
+        };
+        self.polling.is_due = !queues.is_empty();
+        let limited = |queue: &ConsumedQueue| (queue.clone(), self.held.room(queue).min(MAX_FETCH));
+        Ok(Request { queues: queues.into_iter().map(limited).collect(), last_step })
+    }
+
+    /// Records what a script has found. `line` counts the notifications whose messages other consumers have taken.
+    pub(super) fn record_fetch(&mut self, Request { queues, last_step }: &Request, batch: &Batch) {
+        // With `last_step`, there are further candidates.
+        self.polling.is_due = !batch.more.is_empty() || last_step.is_some();
+        self.polling.has_skipped |= queues.is_empty();
+        self.polling.restart_interval();
+        self.line.released();
+        for (index, (queue, _)) in queues.iter().enumerate() {
+            self.polling.candidates.remove(&queue.name);
+            if let Some((_, step)) = batch.more.iter().find(|(with_more, _)| *with_more == index) {
+                self.polling.candidates.add((queue.name.clone(), *step));
+            } else if batch.more.is_empty() {
+                self.line.emptied(queue);
+            }
+        }
+        // Read before `served` resets them: a notification of a message of this batch must not count as one that
+        // another consumer has taken, which would make the session wait in line.
+        self.read_notifications();
+        let served = || {
+            batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
+        };
+        served().for_each(|(queue, _)| self.line.served(queue));
+        if self.connection.client.keys.options.queue_order_strategy == Order::RoundRobin {
+            self.queues.rotate(|name| {
+                served().filter(|(queue, _)| *queue.name == *name).map(|(_, count)| count).sum()
+            });
+        }
+    }
+}
