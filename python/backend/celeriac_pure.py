@@ -35,9 +35,9 @@ MODULES = (
 
 
 def copy_package(folder: Path) -> None:
-    """The caller, lifespans, the PostgreSQL broker and resumable tasks work with Celery's worker too."""
+    """The caller, lifespans, the brokers and resumable tasks work with Celery's worker too."""
     shutil.copytree(ROOT / "python/handover", folder)
-    for name in ("aio", "coroutines", "postgres", "privacy", "resumable"):
+    for name in ("aio", "coroutines", "postgres", "privacy", "redis", "resumable"):
         shutil.copytree(ROOT / "python/celeriac" / name, folder / name)
     for name in MODULES:
         (folder / name).parent.mkdir(exist_ok=True)

@@ -11,11 +11,13 @@ from .group_senders import install as _batch_workflows
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
+from .redis import install as _add_clusters
 
 __version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 # Each of these patches Celery, kombu or Django, now or when that library is imported.
+_add_clusters()
 _add_postgres()
 _await_coroutines()
 _batch_workflows()

@@ -157,7 +157,8 @@ def denied_steps(
 
 def channel_names(channel: Any, has_old_names: bool, exchange: str, key: str) -> list[str]:
     """The channels of a fanout exchange. `has_old_names` adds kombu's old one for sentinels, with `{db}` unfilled."""
-    rest = channel._get_publish_topic(exchange, key).removeprefix(channel.keyprefix_fanout).replace("#", "*")
+    has_key = key and (channel.fanout_patterns or exchange.startswith("celeriac."))  # `crates/redis/src/channels.rs`
+    rest = (f"{exchange}/{key}" if has_key else exchange).replace("#", "*")
     given = channel.fanout_prefix  # a transport option: a prefix, true for kombu's default, or false for none
     old = given if isinstance(given, str) else type(channel).keyprefix_fanout if given else ""
     new = old.replace("{db}", str(channel.pool.connection_kwargs.get("db", 0)))

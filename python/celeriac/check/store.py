@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 from uuid import uuid4
 
+from ..redis import refusals
 from .redis_rights import Rehearsal
 
 GRANT = "Grant them: the manual's page on security has the least privileges."
@@ -25,8 +26,8 @@ SELECT ARRAY(
     WHERE EXISTS (SELECT FROM pg_proc WHERE pronamespace = own AND NOT has_function_privilege(oid, 'EXECUTE'))
     UNION ALL SELECT string_agg(privilege, ' ' ORDER BY privilege) || ' on ' || relname
     FROM pg_class, unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) AS privilege
-    WHERE relnamespace = own AND relname IN ('result', 'saved_group', 'chord', 'chord_part', 'awaited', 'replaced_state')
-        AND NOT has_table_privilege(oid, privilege)
+    WHERE relnamespace = own AND NOT has_table_privilege(oid, privilege)
+        AND relname IN ('result', 'saved_group', 'chord', 'chord_part', 'awaited', 'replaced_state')
     GROUP BY relname)
 FROM CAST(to_regnamespace('@schema@') AS oid) AS own"""
 #: The most characters of an exception that are shown. An error about sentinels would list every connection pool.
@@ -76,7 +77,7 @@ def examine_store(app: Any, timeout: float) -> dict[str, Any]:
         text = hide_password(f"{type(error).__name__}: {error}", app)
         # The cut is between words, because the later masking of passwords would not recognize half a URL.
         text = shorten(text, LONGEST_ERROR, placeholder=" ...", break_long_words=False, break_on_hyphens=False)
-        store.add("error", "connection", text, CORRECT)
+        store.add("error", "connection", text, refusals.REMEDY if refusals.shows_cluster(error) else CORRECT)
     return vars(store)
 
 
@@ -100,6 +101,9 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
         return
     # Unused keys for a result and for a chord's parts (".j"). `missing` gets rules in the syntax of Redis's ACLs.
     key, group = backend.get_key_for_task(str(uuid4())), backend.get_key_for_group(str(uuid4()), ".j")
+    if refusals.shows_cluster(refusal := redis.refusal_of("EVAL", "return 0", 2, key, group)):
+        store.add("error", "results", f"it is a Redis Cluster ({refusal})", refusals.REMEDY)
+        return
     write, count = ("SETEX", 2) if backend.expires else ("SET", 1)
     missing = denied(redis, {"GET": 0, write: count}, key, backend.task_keyprefix)
     if redis.denies("PUBLISH", key, ""):

@@ -11,6 +11,7 @@ from celery.utils.log import get_logger
 
 from .. import versions
 from ..plain import plain
+from ..redis.urls import PLAIN, SCHEMES, is_cluster, prefix_of
 from ..report.connection import connection_facts
 from ..report.settings import setting_facts
 from ..report.values import Notes
@@ -64,8 +65,8 @@ def any_connection(app: Any) -> dict[str, Any]:
     """
     driver = app.connection_for_write().transport.driver_type
     scheme = connection_facts(app.connection_for_write, [])["url"].partition(":")[0]
-    kind = scheme if scheme in ("sentinel", "postgres", "postgresql") else driver
-    if kind not in ("amqp", "redis", "sentinel", "postgres", "postgresql"):
+    kind = scheme if scheme in ("sentinel", "postgres", "postgresql") else PLAIN if scheme in SCHEMES else driver
+    if kind not in ("amqp", "redis", PLAIN, "sentinel", "postgres", "postgresql"):
         return connection_facts(app.connection_for_write, [])
     url = f"{kind}://{ANY_HOST}"
     if driver == "postgresql" and app.conf.broker_use_ssl:
@@ -79,6 +80,8 @@ def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
     conf: dict[str, Any] = setting_facts(app, [])["conf"]
     options = conf["result_backend_transport_options"] or {}
     conf["result_global_keyprefix"] = options.get("global_keyprefix")
+    if is_cluster(app.conf.result_backend):
+        conf["result_global_keyprefix"] = prefix_of(options)
     conf["result_chord_ordered"] = options.get("result_chord_ordered")
     conf["result_backend"] = result_url(app, notes)
     if conf["result_backend_max_retries"] == math.inf:

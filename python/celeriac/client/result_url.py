@@ -146,6 +146,9 @@ def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
         options.update({f"sentinel_{name}": value for name, value in sentinels.items()}, ssl=bool(tls) or None)
         options.update({name: transport.get(name) for name in ("master_name", "min_other_sentinels")})
     scheme = "sentinel" if "hosts" in given else "rediss" if tls else "redis"
+    if "cluster" in given:
+        scheme += "cluster"
+        given = {"hosts": [{"host": host, "port": port} for host, port in given["cluster"].given]}
     servers = (authority(user, password, server["host"], server["port"]) for server in given.get("hosts", [given]))
     return ";".join(f"{scheme}://{server}/{database}{query(options)}" for server in servers)
 

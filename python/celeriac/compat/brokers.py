@@ -49,3 +49,8 @@ def shares_database(app: Any) -> bool:
     with suppress(Exception):  # the first task reports it
         return str(app.conf.broker_read_url).lower().startswith("postgres") and bool(app.backend.shares_broker())
     return False
+
+
+def is_stock_redis(backend: Any) -> bool:
+    """Whether the result backend is that for Redis, sentinels or a cluster, and no subclass of the app's."""
+    return type(backend).__module__ in ("celery.backends.redis", "celeriac.redis.backend")

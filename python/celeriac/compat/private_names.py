@@ -99,6 +99,12 @@ POSTGRES_RESULTS = Feature("results in PostgreSQL", ("postgres/results/",), {
     "celery.result": "_cache _maybe_set_cache",
     "celery.utils.functional": "_regen",
 })  # fmt: skip
+REDIS_CLUSTER = Feature("a Redis Cluster", ("redis/",), {
+    "celery.backends.base": "_add_global_keyprefix",
+    "celery.backends.redis": "_get_client _params_from_url _pubsub _reconnect_pubsub",
+    "kombu.transport.redis": "_brpop_read _closing _connparams _create_client _get_client _size",
+    "redis.connection": "_connect",
+})  # fmt: skip
 CONSUMER_STEPS = Feature("consumer bootsteps", ("steps/",), {
     "celery.app.control": "_request",
     "celery.worker.consumer.gossip": "_call_handlers",
@@ -114,7 +120,7 @@ MULTI = Feature("the command multi", ("start/multi.py",), {
 CHECK = Feature("the command check", ("check/",), {
     "celery.backends.redis": "_chord_zset _create_client",
     "kombu.serialization": "_encoders",
-    "kombu.transport.redis": "_get_publish_topic _q_for_pri",
+    "kombu.transport.redis": "_q_for_pri",
     "redis.connection": "_sock",
 })  # fmt: skip
 TESTING = Feature("a worker in a test", ("testing/",), {

@@ -15,6 +15,7 @@ from .. import wire
 from ..compat import installed, policy
 from ..compat.patch import Unavailable
 from ..compat.private_names import FAST_PATHS, Feature
+from ..redis.urls import is_cluster
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings, stacks
 from .path import FastPath
 
@@ -133,7 +134,8 @@ def incompatible(app: Any) -> Iterator[tuple[Feature, str]]:
 
 
 def stores_in_redis(app: Any) -> bool:
-    return str(app.conf.result_backend).startswith(("redis://", "rediss://"))
+    url = str(app.conf.result_backend)
+    return url.startswith(("redis://", "rediss://")) or is_cluster(url)
 
 
 def install_results(app: Any, path: FastPath) -> None:

@@ -19,6 +19,7 @@ from celery.states import FAILURE, READY_STATES, SUCCESS
 
 from ..compat.patch import Unavailable, replace, require_stock
 from ..guards import retries
+from ..redis import backend as of_cluster
 from . import redis_script, redis_values, sentry
 from .path import FastPath
 from .redis_script import LARGE, NO_PART, OLDER, REPLACES_NOTHING, STORED, Part
@@ -27,18 +28,24 @@ from .redis_script import LARGE, NO_PART, OLDER, REPLACES_NOTHING, STORED, Part
 BACKEND = frozenset(("_get_task_meta_for", "_set_with_state", "get", "set", "_set", "ensure", *redis_values.BYPASSED))
 CLIENT = frozenset(("execute_command", "get", "pipeline"))
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
-TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|moved|wrongtype", re.IGNORECASE)
+TRANSIENT = re.compile(
+    r"maxmemory|read.?only|busy|misconf|noreplicas|masterdown|wrongtype"
+    r"|moved|\bask|tryagain|clusterdown|non local key|being migrated",
+    re.IGNORECASE,
+)
+#: Each backend that the script can serve, with the class of its client.
+CLIENTS = {RedisBackend: redis.Redis, of_cluster.Backend: of_cluster.Client}
 
 #: The id under which this process has stored a state last. `deferral_rules.py` reads it.
 last_written: Any = None
 
 
 def install(backend: Any, path: FastPath) -> None:
-    if type(backend) is not RedisBackend:
+    if type(backend) not in CLIENTS:
         raise Unavailable(f"the result backend is {type(backend).__name__}")
     # Only an attribute that hides one of the class is a patch. Others are data, such as the serializer's `encoder`.
     require_stock(backend, *(name for name in vars(backend) if hasattr(RedisBackend, name)))
-    for owner in RedisBackend.__mro__[:-1]:
+    for owner in type(backend).__mro__[:-1]:
         require_stock(owner)
     path.bypasses(base, "dumps")
     path.bypasses(Settings, "find_value_for_key")
@@ -75,10 +82,10 @@ def may_use_script(backend: Any, path: FastPath) -> bool:
 
 def is_stock(backend: Any, path: FastPath) -> bool:
     """Whether this backend object is Celery's, unchanged. Each thread has one, and a task may have its own."""
-    if type(backend) is not RedisBackend or not path.runs():
+    if type(backend) not in CLIENTS or not path.runs():
         return False
     client, metrics = backend.client, sys.modules.get("redis.observability.providers")
-    if type(client) is not redis.Redis or type(client.connection_pool) is not redis.ConnectionPool:
+    if type(client) is not CLIENTS[type(backend)] or type(client.connection_pool) is not redis.ConnectionPool:
         path.switch_off("the result backend has a custom Redis client")
     elif not (BACKEND.isdisjoint(backend.__dict__) and CLIENT.isdisjoint(client.__dict__)):
         path.switch_off("an instance of the result backend is patched")

@@ -6,7 +6,8 @@ A plain success in Redis skips these wrappers, unless its first attempt fails (`
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cache, partial
+from logging import getLogger
 from typing import Any
 
 from celery import states
@@ -15,6 +16,8 @@ from kombu.utils.url import parse_url
 from .. import versions
 from ..compat.patch import replace_once
 from ..messenger import worker_page, writes
+from ..redis import refusals
+from ..redis.urls import is_cluster, normalised
 from . import chords, ending, publishing, reachability, retries
 from .ending import Ending
 
@@ -142,6 +145,8 @@ def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
 
     Without `celeriac_hold_results`, it waits only where Celery's worker would exit, and so lose no further task.
     """
+    if refusals.shows_cluster(error) and not is_cluster(backend.url):
+        name_remedy_for_cluster()
     if reachability.is_in_transaction(backend):
         return False
     if end.holds():  # `celeriac_hold_results` is on
@@ -149,7 +154,13 @@ def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
     return reachability.is_from_replica(error) or (reachability.is_full(error) and is_broker(backend))
 
 
+@cache
+def name_remedy_for_cluster() -> None:
+    getLogger("celery.backends.redis").error("The result backend is a Redis Cluster. %s", refusals.REMEDY)
+
+
 def is_broker(backend: Any) -> bool:
     """Whether the result store is the broker's server. 6379 is Redis's port, and `;` separates failover URLs."""
-    urls = (str(url).partition(";")[0] for url in (backend.url, backend.app.conf.broker_read_url))
+    lists = (str(url) for url in (backend.url, backend.app.conf.broker_read_url))
+    urls = ((normalised(text) if is_cluster(text) else text).partition(";")[0] for text in lists)
     return len({(parts["hostname"], parts["port"] or 6379) for parts in map(parse_url, urls)}) == 1

@@ -14,6 +14,7 @@ from celery.utils.log import get_logger
 from celery.worker import state
 
 from .. import versions
+from ..compat.brokers import is_stock_redis
 from ..compat.patch import require_stock
 from ..guards import reachability
 from . import probes
@@ -78,7 +79,7 @@ class Revokes:
 
 def store_in_bulk(backend: Any, ids: list[str]) -> list[str]:
     """On Redis, stores those that have no state in three round trips. Returns the others."""
-    if len(ids) > 1 and type(backend).__module__ == "celery.backends.redis":
+    if len(ids) > 1 and is_stock_redis(backend):
         with suppress(Exception):  # the single writes report it
             require_stock(type(backend), "get", "set", "_set")  # raises if the app has replaced a method
             require_stock(backend)

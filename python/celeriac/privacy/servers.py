@@ -20,10 +20,6 @@ REMEDIES = {
     "redis": "in the URL, set ssl_ca_certs to the server's authority, "
     "or trust any name with ssl_check_hostname=false, or any server with ssl_cert_reqs=none",
 }
-NO_CLUSTER = (
-    "kombu does not know redis+cluster://, and would send this app's calls, retries and workflows to "
-    "localhost:6379 instead. Use the redis:// URL of the node that has the keys, with global_keyprefix."
-)
 
 
 class HostOfUrl(str):
@@ -60,7 +56,7 @@ def verifying(ssl: Any, transport: Any, host: str | None) -> Any:
     from kombu.transport import get_transport_cls
 
     # A host that is a URL is a Unix socket, or belongs to another transport.
-    if not (ssl or transport in ("amqps", "rediss")) or "://" in (host or ""):
+    if not (ssl or transport in ("amqps", "rediss", "redisscluster")) or "://" in (host or ""):
         return ssl
     given = ssl if isinstance(ssl, Mapping) else {}
     driver = getattr(get_transport_cls(transport or "amqp"), "driver_type", None)
@@ -93,18 +89,6 @@ def set_up_result_store(original: Any, backend: Any, /, *args: Any, **kwargs: An
         backend.connparams.update(for_redis(backend.connparams))
 
 
-def misses_cluster(connection: Any) -> bool:
-    """Whether the URL is `redis+cluster://`, which kombu's own transport would misread."""
-    is_stock = type(connection.transport).__module__ == "kombu.transport.redis"
-    return is_stock and str(connection.hostname).lower().startswith("cluster://")
-
-
-def refuse_cluster(original: Any, channel: Any, /, *args: Any, **kwargs: Any) -> Any:
-    if misses_cluster(channel.connection.client):
-        raise ValueError(NO_CLUSTER)
-    return original(channel, *args, **kwargs)
-
-
 def change_connection(module: Any) -> None:
     wrap(module.Connection, "_init_params", set_up_connection)
     wrap(module.Connection, "_establish_connection", connect_or_advise)
@@ -114,5 +98,4 @@ def change_connection(module: Any) -> None:
 CHANGES = {
     "celery.backends.redis": lambda module: wrap(module.RedisBackend, "__init__", set_up_result_store),
     "kombu.connection": change_connection,
-    "kombu.transport.redis": lambda module: wrap(module.Channel, "_connparams", refuse_cluster),
 }

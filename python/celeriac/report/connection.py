@@ -10,7 +10,6 @@ import kombu
 from kombu import Connection
 from kombu.exceptions import OperationalError
 
-from ..privacy.servers import NO_CLUSTER, misses_cluster
 from .credentials import provider_name
 from .own_transport import resolve_transport
 from .settings import HEARTBEAT
@@ -52,8 +51,7 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """One address: its URL and its other options. `refusal` is the reason why the worker cannot use it, if any."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
-    # Refused are an unsupported transport, a faulty PostgreSQL setup, and `redis+cluster://` on kombu's own transport.
-    refusal = resolve_transport(conn) or postgres_refusal(conn) or (NO_CLUSTER if misses_cluster(conn) else None)
+    refusal = resolve_transport(conn) or postgres_refusal(conn)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
     return {

@@ -45,6 +45,7 @@ mod rabbitmq_limits;
 mod rabbitmq_policies;
 mod redis;
 mod redis_access;
+mod redis_cluster;
 mod redis_credentials;
 mod redis_list;
 mod redis_sharing;

@@ -7,6 +7,7 @@ from queue import LifoQueue
 from typing import Any
 
 from ...compat import installed, private_names
+from ...compat.brokers import is_stock_redis
 
 #: The most connections to Redis that store results at once.
 CONNECTIONS = 32
@@ -40,7 +41,7 @@ def share_redis_connections(
     def create_sharing() -> Any:
         backend = create()
         # A subclass of the app's may keep state in its instances.
-        if type(backend).__module__ == "celery.backends.redis" and not backend.thread_safe and is_in_task():
+        if is_stock_redis(backend) and not backend.thread_safe and is_in_task():
             backend.store_result = store_result
             on_created(backend)
         return backend

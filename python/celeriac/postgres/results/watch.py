@@ -50,7 +50,7 @@ class Watch:
         self.bell = Bell()
         #: The keys that have been notified since the thread last looked.
         self.notified: set[str] = set()
-        #: The time of each task's last progress, so that a caller who waits in turns does not get the earlier states again.
+        #: The time of each task's last progress, so that a caller who waits in turns gets no earlier state again.
         self.received = LRUCache(REMEMBERED)
         # eventlet lets only one green thread wait for a socket.
         self.listens_at = math.inf if detect_environment() == "eventlet" else -math.inf
