@@ -5,8 +5,8 @@ import uuid
 
 from celery import Celery
 
-if sys.argv[1].startswith("postgresql:"):
-    import celeriac.postgres  # noqa: F401
+if sys.argv[1].startswith(("postgresql:", "redis+cluster:")):
+    import celeriac  # noqa: F401
 
 REVOKES = 50_000
 BATCH = 5_000

@@ -18,6 +18,7 @@ mod options;
 mod postgres;
 mod programs;
 mod readme;
+mod redis;
 mod resumable;
 mod sender;
 pub mod table;
@@ -32,7 +33,7 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 13] = [
+const BENCHMARKS: [Benchmark; 14] = [
     ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
         "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3 --program -", resumable::resumable,
@@ -57,6 +58,8 @@ const BENCHMARKS: [Benchmark; 13] = [
     ("postgres-growth", "--minutes 30 --rate 200 --program -", postgres::growth,
         "the sizes of all tables and indexes under `--rate` tasks a second, with results, workflows, failures, events, \
          countdowns, revokes, and an old snapshot"),
+    ("redis", "--count 10000 --queues 1000 --rounds 3 --program -", redis::redis,
+        "short tasks on a cluster, beside one server; and what `--queues` queues cost Redis, RabbitMQ and SQLite, beside one"),
     ("beat", "--count 10000 --rounds 3 --program -", beat::beat,
         "`--count` periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,

@@ -1,6 +1,6 @@
 //! The broker that the command line names.
 
-use celeriac_testkit::{Postgres, RABBITMQ, RabbitMq, Redis, Signal};
+use celeriac_testkit::{Postgres, RABBITMQ, RabbitMq, Redis, RedisCluster, Signal};
 
 use crate::cloud::Cloud;
 
@@ -8,6 +8,8 @@ use crate::cloud::Cloud;
 pub enum Broker {
     RabbitMq(Box<RabbitMq>),
     Redis(Redis),
+    /// Its port and its process are those of the node that has the keys.
+    Cluster(RedisCluster),
     Postgres(Box<Postgres>),
     Cloud(Cloud),
 }
@@ -16,10 +18,11 @@ impl Broker {
     /// The names on the command line.
     pub const NAMES: [&'static str; 2] = ["rabbitmq", "redis"];
 
-    /// Starts one of [`NAMES`](Self::NAMES) or of [`Cloud::NAMES`], or `postgresql`.
+    /// Starts one of [`NAMES`](Self::NAMES) or of [`Cloud::NAMES`], `postgresql` or `redis-cluster`.
     pub fn start(name: &str) -> Self {
         match name {
             "redis" => Broker::Redis(Redis::start()),
+            "redis-cluster" => Broker::Cluster(RedisCluster::start()),
             "postgresql" => Broker::Postgres(Box::new(Postgres::start())),
             _ if Cloud::NAMES.contains(&name) => Broker::Cloud(Cloud::start(name)),
             _ => Broker::RabbitMq(Box::new(RabbitMq::start_plain())),
@@ -34,6 +37,7 @@ impl Broker {
             }
             Broker::RabbitMq(_) => "RabbitMQ 3",
             Broker::Redis(_) => "Redis",
+            Broker::Cluster(_) => "Redis Cluster",
             Broker::Postgres(_) => "PostgreSQL",
             Broker::Cloud(cloud) => cloud.title(),
         }
@@ -43,6 +47,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.port(),
             Broker::Redis(server) => server.port(),
+            Broker::Cluster(cluster) => cluster.owner().port(),
             Broker::Postgres(server) => server.port(),
             Broker::Cloud(cloud) => cloud.port(),
         }
@@ -53,6 +58,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.id(),
             Broker::Redis(server) => server.id(),
+            Broker::Cluster(cluster) => cluster.owner().id(),
             Broker::Postgres(server) => server.id(),
             Broker::Cloud(cloud) => cloud.process().id(),
         }
@@ -63,6 +69,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(_) => format!("amqp://guest:guest@127.0.0.1:{port}//"),
             Broker::Redis(_) => format!("redis://127.0.0.1:{port}/0"),
+            Broker::Cluster(cluster) => cluster.url(""),
             Broker::Postgres(_) => format!("postgresql://celeriac:secret@127.0.0.1:{port}/postgres"),
             Broker::Cloud(cloud) => cloud.url(port),
         }
@@ -78,6 +85,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.stop(),
             Broker::Redis(server) => server.stop(),
+            Broker::Cluster(_) => unreachable!("its nodes keep no data"),
             Broker::Postgres(server) => server.stop(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
@@ -87,6 +95,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.kill(),
             Broker::Redis(server) => server.kill(),
+            Broker::Cluster(cluster) => cluster.nodes().iter().for_each(Redis::kill),
             Broker::Postgres(server) => server.crash(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
@@ -97,6 +106,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.restart(),
             Broker::Redis(server) => server.restart(),
+            Broker::Cluster(_) => unreachable!("its nodes keep no data"),
             Broker::Postgres(server) => server.restart(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
@@ -124,7 +134,7 @@ impl Broker {
             }
             // Hosts do this when its disk is nearly full.
             Broker::Postgres(server) => server.set_read_only(is_full),
-            Broker::Cloud(_) => unreachable!("{} has no limit", self.title()),
+            Broker::Cloud(_) | Broker::Cluster(_) => unreachable!("{} has no limit", self.title()),
         }
     }
 
@@ -133,6 +143,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.delete("queues/%2F/celery"),
             Broker::Redis(server) => drop(server.cli(&["DEL", "celery"])),
+            Broker::Cluster(cluster) => drop(cluster.owner().cli(&["DEL", "{celeriac}celery"])),
             Broker::Postgres(server) => drop(server.sql("postgres", "CALL celeriac.delete_queue('celery')")),
             Broker::Cloud(cloud) => cloud.delete_queue(),
         }

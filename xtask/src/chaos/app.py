@@ -38,6 +38,8 @@ OPTIONS: dict[str, dict[str, Any]] = {
 }
 
 sys.path.append(PLAN["package"])  # for clients and Celery's workers
+if "cluster:" in BROKER:
+    __import__("celeriac.redis")
 if BROKER.startswith("postgresql"):
     __import__("celeriac.postgres")
     if timeouts := (PLAN["settings"] or {}).pop("broker_transport_options", None):
@@ -197,6 +199,8 @@ def make_app(store: int, queues: list[str]) -> Celery:
     """It has the tasks of these queues, and the result store with this number."""
     app = Celery("tasks", broker=BROKER, backend=os.environ.get("BACKEND", "").replace("NUMBER", str(store)) or None)
     app.conf.update(broker_connection_retry_on_startup=True, broker_connection_max_retries=None)
+    if "cluster:" in BROKER:  # it has one database, and with the broker's tag the results meet its faults
+        app.conf.result_backend_transport_options = {"global_keyprefix": f"{{celeriac}}{store}"}
     app.conf.broker_transport_options = {
         "gcpubsub": {"ack_deadline_seconds": 10},
         "sqs": {"visibility_timeout": 10, "wait_time_seconds": 1},

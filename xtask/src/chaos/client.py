@@ -151,7 +151,7 @@ class Client:
         while True:
             with contextlib.suppress(redis.RedisError):
                 listener = self.apps[0].backend.client.pubsub(ignore_subscribe_messages=True)
-                listener.psubscribe("celery-task-meta-*")
+                listener.psubscribe("*celery-task-meta-*")
                 for message in listener.listen():
                     meta = json.loads(message["data"])
                     if meta["status"] == "SUCCESS" and meta["task_id"] in numbers:
@@ -176,7 +176,8 @@ class Client:
         with self.apps[0].connection() as connection:
             channel, left = connection.default_channel, []
             if BROKER.startswith("redis"):
-                left = [json.loads(lease)[0]["headers"] for lease in channel.client.hvals("unacked")]
+                unacked = f"{channel.global_keyprefix}unacked"
+                left = [json.loads(lease)[0]["headers"] for lease in channel.client.hvals(unacked)]
             for name in PLAN["queues"]:
                 queue = self.apps[0].amqp.queues[name](channel)
                 queue.declare()

@@ -31,7 +31,7 @@ const DISTANT: f64 = 1800.0;
 #[derive(Debug, Clone, Default)]
 pub struct Deployment {
     pub name: String,
-    /// `rabbitmq`, `rabbitmq-cluster`, `redis`, `postgresql`, `sqlite`, `sqs` or `pubsub`.
+    /// `rabbitmq`, `rabbitmq-cluster`, `redis`, `redis-cluster`, `postgresql`, `sqlite`, `sqs` or `pubsub`.
     pub broker: &'static str,
     /// Whether the census adds countdowns to the length of the queues, where PostgreSQL keeps them.
     pub queues_countdowns: bool,
@@ -258,9 +258,9 @@ impl Deployment {
         self.steps[step].jobs.push(Job { is_chord, calls: first..end });
     }
 
-    /// The broker of Celery's play. On PostgreSQL, Celery would use celeriac's transport and share its defects.
+    /// The broker of Celery's play. On PostgreSQL or a Redis Cluster, it would use celeriac's transport and share its defects.
     pub fn reference_broker(&self) -> &'static str {
-        if self.broker == "postgresql" { "redis" } else { self.broker }
+        if ["postgresql", "redis-cluster"].contains(&self.broker) { "redis" } else { self.broker }
     }
 
     /// What Celery plays.
@@ -305,7 +305,7 @@ impl Deployment {
 
     pub fn without_faults(&self) -> Self {
         let mut calm = Deployment { name: format!("{} without faults", self.name), ..self.clone() };
-        calm.broker = self.broker.trim_end_matches("-cluster");
+        calm.broker = if self.broker == "rabbitmq-cluster" { "rabbitmq" } else { self.broker };
         calm.steps.iter_mut().for_each(|step| step.faults.clear());
         (calm.names, calm.visibility_timeout, calm.has_two_hosts) = (None, None, false);
         calm.calls.iter_mut().for_each(|call| call.sticks = false);

@@ -74,6 +74,7 @@ pub const LONG: &[Step] = &[
         &["test postgres_workers::faults::python postgres_workers::faults::rust --test-threads 2"],
     )
     .with(&[("CELERIAC_TEST_SEEDS", "20")]),
+    Step::new("redis-cluster", "20 new seeds with moving slots and failovers", &["chaos --seeds 20 --broker redis-cluster --faults with"]),
     Step::new("tests", "the tests of the tier long", &["test --long"]),
     Step::new(
         "rabbitmq-4",

@@ -1,6 +1,7 @@
 //! Fills or drains a queue of no-op tasks with apalis. [`Args`] has the command line.
 //!
-//! `persist_results` stays on in the tuned settings: without it, apalis acknowledges nothing.
+//! `persist_results` stays on in the tuned settings: without it, apalis acknowledges nothing. On Redis,
+//! `lock_tasks` searches the whole queue for each task, so the default speed falls as the queue grows.
 
 use anyhow::{Result, bail};
 use apalis::prelude::*;

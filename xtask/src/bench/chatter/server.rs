@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, RabbitMq, Redis, Signal};
+use celeriac_testkit::{Process, RabbitMq, Redis, RedisCluster, Signal};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, PidfdFlags, PidfdGetfdFlags, Resource, Rlimit, getrlimit, kill_process, pidfd_getfd, pidfd_open,
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const FILES_EACH: usize = 8;
 
 /// A broker in a session of its own. Linux then gives it as much CPU time as all workers together.
-/// PostgreSQL gives each of its processes one.
+/// That needs `sched_autogroup`. PostgreSQL gives each of its processes one, and PgBouncer has none.
 pub enum Server {
     Broker(Broker),
     Postgres(Box<Database>),
@@ -35,7 +35,7 @@ pub enum Server {
 impl Server {
     /// The names on the command line.
     pub fn names() -> Vec<&'static str> {
-        [Broker::NAMES, Database::NAMES].concat()
+        [&Broker::NAMES[..], &Database::NAMES, &["redis-cluster"]].concat()
     }
 
     /// A `backlog` of 0 leaves the broker's default.
@@ -43,15 +43,19 @@ impl Server {
         if Database::NAMES.contains(&name) {
             return Self::Postgres(Box::new(Database::start(name, size)));
         }
-        if name == "redis" {
+        if name.starts_with("redis") {
             let clients = (size * FILES_EACH).max(10_000);
             let mut options = format!("--appendonly no --maxclients {clients}");
             if backlog > 0 {
                 options += &format!(" --tcp-backlog {backlog}");
             }
-            return Self::Broker(Broker::Redis(Redis::start_in_session(
-                &options.split(' ').collect::<Vec<_>>(),
-            )));
+            let start = |more: &[&str]| {
+                Redis::start_in_session(&[more, &Vec::from_iter(options.split(' '))].concat())
+            };
+            return Self::Broker(match name {
+                "redis" => Broker::Redis(start(&[])),
+                _ => Broker::Cluster(RedisCluster::start_with(start)),
+            });
         }
         // One of these options replaces the defaults of all.
         let options =
@@ -146,7 +150,7 @@ impl Server {
         let begun = Instant::now();
         if let Self::Postgres(database) = self {
             ensure!(database.answers(PATIENCE), "the broker does not answer");
-        } else if let Self::Broker(Broker::Redis(_)) = self {
+        } else if let Self::Broker(Broker::Redis(_) | Broker::Cluster(_)) = self {
             ensure!(self.ask_redis("PING").contains("PONG"), "the broker does not answer");
         } else {
             let consumers = self.connect().and_then(|mut socket| amqp::consumers(&mut socket));
@@ -160,7 +164,7 @@ impl Server {
     /// The answer of Redis. It is empty if there is none in time, and for other brokers.
     pub fn ask_redis(&self, command: &str) -> String {
         let mut answer = String::new();
-        if let Self::Broker(Broker::Redis(_)) = self
+        if let Self::Broker(Broker::Redis(_) | Broker::Cluster(_)) = self
             && let Some(mut socket) = self.connect()
             && socket.write_all(format!("{command}\r\nQUIT\r\n").as_bytes()).is_ok()
         {

@@ -1,4 +1,7 @@
 //! One large chord, from the start of sending to the result of its body, with Redis as broker and store.
+//!
+//! A small chord comes first, as a warm-up. Celery's client waits with `follow_parents=False`, because a plain `get()`
+//! takes minutes.
 
 use std::process::Command;
 

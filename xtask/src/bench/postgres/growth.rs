@@ -1,4 +1,8 @@
 //! Whether the tables and indexes of the broker and the result store stop growing under a steady load.
+//!
+//! A worker with `-E` gets `--rate` tasks a second, and the monitor reads its events. They include countdowns, chains,
+//! chords, failures and revokes. A table holds about the rows of one minute, the pause between two runs of autovacuum.
+//! So a machine that cannot keep the rate steady can fail the run.
 
 use std::collections::BTreeMap;
 use std::thread;

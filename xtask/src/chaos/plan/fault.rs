@@ -44,6 +44,8 @@ pub enum Kind {
     Takeover,
     /// A replica takes over that lacks the last seconds.
     Rollback,
+    /// The keys move to another master of a Redis Cluster, within these seconds.
+    MoveSlot,
     /// The server has no room left.
     Full,
     /// RabbitMQ's queues have reached their length, and reject further messages.
@@ -76,7 +78,7 @@ impl Fault {
     }
 
     pub fn replaces_broker(&self) -> bool {
-        let kinds = [Kind::Failover, Kind::Switchover, Kind::Takeover, Kind::Rollback];
+        let kinds = [Kind::Failover, Kind::Switchover, Kind::Takeover, Kind::Rollback, Kind::MoveSlot];
         self.target == Target::Broker && kinds.contains(&self.kind)
     }
 

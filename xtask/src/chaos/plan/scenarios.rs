@@ -55,6 +55,9 @@ pub const SCENARIOS: &[Scenario] = &[
     ("clock-set", ANY, |size| {
         one_worker(size, |turn| Fault::new(Kind::SetClock([3600, -3600][turn % 2]), WORKER, 0.0))
     }),
+    ("slot-moved", &["redis-cluster"], |size| {
+        one_worker(size, |_| Fault::new(Kind::MoveSlot, Target::Broker, 1.0))
+    }),
     ("node-killed", CLUSTER, |size| cluster(size, Kind::Kill)),
     ("partitioned", CLUSTER, |size| cluster(size, Kind::Stall)),
     ("dead-workers", &["rabbitmq", "redis", "postgresql", "sqlite"], |size| {

@@ -1,5 +1,7 @@
 //! Has a fault happen.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::{Proxy, Signal};
 
@@ -145,7 +147,13 @@ fn on_server(site: &Site, fault @ Fault { kind, target, seconds }: Fault) -> Res
         (_, Broker::Postgres(primary)) if fault.replaces_broker() => {
             postgres::fail_over(site, fault, primary)?
         }
-        (Kind::Failover | Kind::Switchover | Kind::Rollback, Broker::Redis(redis)) => {
+        (Kind::MoveSlot, Broker::Cluster(cluster)) => cluster.move_keys(Duration::from_secs_f64(seconds)),
+        (Kind::Switchover, Broker::Cluster(cluster)) => cluster.switch_over(),
+        (Kind::Failover, Broker::Cluster(cluster)) => cluster.rejoin(cluster.fail_over(|master| {
+            master.kill();
+            sleep(seconds);
+        })),
+        (Kind::Failover | Kind::Switchover | Kind::Rollback | Kind::MoveSlot, Broker::Redis(redis)) => {
             match kind {
                 Kind::Switchover => site.servers.switch_over(redis),
                 Kind::Rollback => *redis = fail_over(redis, ROLLED_BACK),

@@ -165,6 +165,7 @@ impl Servers {
                 [vec![("BROKER", cloud.url(port))], cloud.env(port)].concat()
             }
             (Some(Broker::Redis(_)), _) => urls("redis", "", "0"),
+            (Some(Broker::Cluster(cluster)), _) => vec![("BROKER", cluster.url(""))],
             (Some(Broker::Postgres(_)), _) => {
                 let hosts =
                     Vec::from_iter(ports.broker.iter().map(|port| format!("{host}:{port}"))).join(",");
@@ -176,6 +177,9 @@ impl Servers {
         variables.extend(
             ports.store.map(|port| ("BACKEND", format!("redis://{store_login}{host}:{port}/NUMBER"))),
         );
+        if let (Some(Broker::Cluster(cluster)), Some(_)) = (&*server, ports.store) {
+            variables.push(("BACKEND", cluster.url("")));
+        }
         variables.extend(
             self.has_sql_store.then(|| ("BACKEND", format!("db+sqlite:///{files}/resultsNUMBER.db"))),
         );

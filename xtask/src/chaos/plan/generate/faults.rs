@@ -24,6 +24,9 @@ fn of_server(dice: &mut Dice, deployment: &Deployment) -> Option<Fault> {
                 15.0,
             ));
         }
+        "redis-cluster" => {
+            (&[Kind::MoveSlot, Kind::MoveSlot, Kind::Failover, Kind::Switchover], Target::Broker)
+        }
         "rabbitmq" if dice.chance(3) => (&[Kind::Restart, Kind::Kill], Target::Broker),
         "redis" if dice.chance(20) => {
             (&[Kind::Restart, Kind::Kill, Kind::Failover, Kind::Rollback], Target::Broker)
@@ -43,7 +46,8 @@ fn of_server(dice: &mut Dice, deployment: &Deployment) -> Option<Fault> {
 }
 
 fn of_workers(dice: &mut Dice, deployment: &Deployment) -> Vec<Fault> {
-    let network = usize::from(deployment.broker != "sqlite");
+    // A cluster names its own addresses, so no proxy lies on the way there.
+    let network = usize::from(!["sqlite", "redis-cluster"].contains(&deployment.broker));
     let kind = dice.weighted(&[
         (6, Kind::Kill),
         (usize::from(deployment.pool == "prefork"), Kind::KillChild),

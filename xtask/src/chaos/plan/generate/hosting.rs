@@ -44,7 +44,7 @@ pub fn add_postgres(seed: u64, deployment: &mut Deployment) {
 /// A failover of a hosted server, whose address leads to the new primary only some seconds later.
 pub fn switchover(seed: u64, dice: &mut Dice, deployment: &Deployment) -> Option<Fault> {
     let target = match seed % PERIOD {
-        _ if deployment.limits.is_some() => return None,
+        _ if deployment.limits.is_some() || deployment.broker == "redis-cluster" => return None,
         2 if deployment.broker == "postgresql" => Target::Broker,
         _ if deployment.broker == "postgresql" => return None,
         3 if deployment.store == Store::Redis => Target::Store,

@@ -12,6 +12,9 @@ const BACKLOG: usize = 2_000_000;
 /// Seeds take turns, so that 16 in a row meet each refusal of the broker, and a full result store.
 pub fn generate_refusal(seed: u64, broker: Option<&'static str>) -> Option<Deployment> {
     let dice = &mut Dice(seed);
+    if broker == Some("redis-cluster") {
+        return None;
+    }
     let broker = broker.unwrap_or(draw_broker(dice)).trim_end_matches("-cluster");
     let mut deployment =
         Deployment { name: format!("seed {seed} on {broker} with a refusal"), broker, ..app(dice, broker) };

@@ -28,6 +28,7 @@ impl Trouble {
     pub fn of(seed: u64, deployment: &Deployment) -> Option<Self> {
         let trouble = match seed % 7 {
             _ if !["rabbitmq", "redis"].contains(&deployment.reference_broker()) => return None,
+            _ if deployment.broker == "redis-cluster" => return None,
             // This leaves more seeds for the faults of its server.
             _ if deployment.broker == "postgresql" && seed % 21 >= 14 => return None,
             0 => Trouble::StalledLog,
