@@ -84,6 +84,7 @@ CREATE TABLE IF NOT EXISTS celeriac_consumer (
     exclusive INTEGER NOT NULL,
     PRIMARY KEY (queue_id, owner, session)
 ) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS celeriac_consumer_session ON celeriac_consumer (owner, session);
 CREATE TABLE IF NOT EXISTS celeriac_owner (id INTEGER PRIMARY KEY);
 
 CREATE TABLE IF NOT EXISTS celeriac_ledger (

@@ -20,7 +20,8 @@ pub(crate) type Sessions = BTreeMap<u64, Session>;
 
 pub(crate) struct Session {
     pub prefetch: Prefetch,
-    pub sources: Vec<Source>,
+    /// By the ids of their queues.
+    pub sources: BTreeMap<i64, Source>,
     /// Whether other messages may overtake a long run of countdowns. Otherwise all arrive in the order of the queue.
     pub passes_countdowns: bool,
     /// Whether it takes no messages for now, so that other consumers get those which it returns.
@@ -30,26 +31,28 @@ pub(crate) struct Session {
     held_by_queue: HashMap<i64, usize>,
     /// How many deliveries of each queue do not count towards the prefetch limit.
     exempt: HashMap<Arc<str>, usize>,
+    all_exempt: usize,
     /// The marks of the held countdowns, by their tags.
     marks: HashMap<u64, i64>,
     /// Up to [`MAX_COUNTDOWNS`] of the earliest, as mark and tag.
     earliest: BTreeSet<(i64, u64)>,
     inbox: mpsc::UnboundedSender<Event>,
     last_tag: u64,
-    /// The source that is served first.
-    turn: usize,
+    /// The next fetch begins at this queue id, after the source that was served last.
+    pub turn: i64,
 }
 
 impl Session {
     pub(crate) fn new(prefetch: Prefetch, inbox: mpsc::UnboundedSender<Event>) -> Self {
         Session {
             prefetch,
-            sources: Vec::new(),
+            sources: BTreeMap::new(),
             passes_countdowns: false,
             stands_back: false,
             held: BTreeMap::new(),
             held_by_queue: HashMap::new(),
             exempt: HashMap::new(),
+            all_exempt: 0,
             marks: HashMap::new(),
             earliest: BTreeSet::new(),
             inbox,
@@ -59,28 +62,30 @@ impl Session {
     }
 
     pub(crate) fn consumes(&self, queue_id: i64) -> bool {
-        self.sources.iter().any(|source| source.queue_id == queue_id)
+        self.sources.contains_key(&queue_id)
     }
 
     pub(crate) fn source_named(&self, queue: &str) -> Option<&Source> {
-        self.sources.iter().find(|source| *source.queue == *queue)
+        self.sources.values().find(|source| *source.queue == *queue)
     }
 
     pub(crate) fn has_room(&self) -> bool {
-        self.sources.iter().any(|source| self.room(source) > 0)
+        self.sources.values().any(|source| self.room(source, 0) > 0)
     }
 
-    /// The number of free places for messages of a queue.
-    pub(crate) fn room(&self, source: &Source) -> usize {
+    /// The number of free places for messages of a queue, after a fetch has `taken` some from other queues.
+    pub(crate) fn room(&self, source: &Source, taken: usize) -> usize {
         if source.no_ack {
             return usize::MAX;
         }
         if self.stands_back {
             return 0;
         }
-        let of_queue = self.held_by_queue.get(&source.queue_id).copied().unwrap_or(0);
-        let of_queue = of_queue.saturating_sub(self.exempt.get(&source.queue).copied().unwrap_or(0));
-        self.prefetch.room(self.held.len().saturating_sub(self.exempt.values().sum()), of_queue)
+        let Prefetch::Queue(_) = self.prefetch else {
+            return self.prefetch.room(self.held.len().saturating_sub(self.all_exempt) + taken, 0);
+        };
+        let held = self.held_by_queue.get(&source.queue_id).copied().unwrap_or(0);
+        self.prefetch.room(0, held.saturating_sub(self.exempt.get(&source.queue).copied().unwrap_or(0)))
     }
 
     /// Changes how many deliveries of these queues do not count towards the prefetch limit.
@@ -89,6 +94,7 @@ impl Session {
             let count = self.exempt.remove(&queue).unwrap_or(0).saturating_add_signed(change);
             self.exempt.extend((count > 0).then_some((queue, count)));
         }
+        self.all_exempt = self.exempt.values().sum();
     }
 
     /// Once the session holds [`MAX_COUNTDOWNS`], the latest of their ETAs. It then fetches only earlier countdowns.
@@ -96,15 +102,8 @@ impl Session {
         self.earliest.last().filter(|_| self.earliest.len() >= MAX_COUNTDOWNS).map(|(due, _)| *due)
     }
 
-    /// The sources. Each round begins with another one.
-    pub(crate) fn sources_in_turn(&self) -> impl Iterator<Item = &Source> {
-        let first = self.turn.checked_rem(self.sources.len()).unwrap_or(0);
-        let (behind, ahead) = self.sources.split_at(first);
-        ahead.iter().chain(behind)
-    }
-
-    pub(crate) fn deliver(&mut self, queue: &Arc<str>, messages: Vec<FetchedMessage>) {
-        self.turn = self.turn.wrapping_add(1);
+    pub(crate) fn deliver(&mut self, Source { queue, queue_id, .. }: &Source, messages: Vec<FetchedMessage>) {
+        self.turn = queue_id + 1;
         for message in messages {
             self.last_tag += 1;
             if let Some(lease) = message.lease {
@@ -150,20 +149,18 @@ impl Session {
     }
 
     pub(crate) fn subscribed(&mut self, source: Source) {
-        if !self.consumes(source.queue_id) {
-            self.sources.push(source);
-        }
+        self.sources.entry(source.queue_id).or_insert(source);
     }
 
     pub(crate) fn unsubscribed(&mut self, queue_id: i64) {
-        self.sources.retain(|source| source.queue_id != queue_id);
+        self.sources.remove(&queue_id);
     }
 
     /// Call this when a queue was deleted.
     pub(crate) fn cancelled(&mut self, queue_id: i64) {
-        let Some(index) = self.sources.iter().position(|source| source.queue_id == queue_id) else { return };
-        let queue = self.sources.remove(index).queue.to_string();
-        self.send(Event::Cancelled { queue });
+        if let Some(source) = self.sources.remove(&queue_id) {
+            self.send(Event::Cancelled { queue: source.queue.to_string() });
+        }
     }
 
     /// If nobody reads the inbox any more, the session is about to close.

@@ -8,6 +8,7 @@
 //! | `declare` | queues, exchanges and bindings |
 //! | `publish` | routes a message, and stores it in queues |
 //! | `consume` | subscriptions, the length of queues, deleting them |
+//! | `sources` | finds the subscribed queues that have messages |
 //! | `fetch` | leases messages to sessions with free places |
 //! | `countdowns` | lets tasks pass a backlog of countdowns |
 //! | `settle` | acknowledges, requeues and dead-letters leased messages |
@@ -25,6 +26,7 @@ mod ledger;
 mod owners;
 mod publish;
 mod settle;
+mod sources;
 mod transaction;
 
 pub(crate) use self::effect::Effect;

@@ -6,6 +6,7 @@ mod conformance;
 mod countdowns;
 mod files;
 mod long;
+mod many_queues;
 mod processes;
 mod python;
 mod support;

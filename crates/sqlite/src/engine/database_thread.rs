@@ -275,9 +275,9 @@ impl DatabaseThread {
                 self.with_session(session, |state| state.prefetch = prefetch);
             }
             Effect::Settled { session, tags } => self.with_session(session, |state| state.settled(&tags)),
-            Effect::Fetched { session, queue, messages } => {
+            Effect::Fetched { session, source, messages } => {
                 if let Some(state) = self.sessions.get_mut(&session) {
-                    state.deliver(&queue, messages);
+                    state.deliver(&source, messages);
                 }
             }
             Effect::Closed { session } => drop(self.sessions.remove(&session)),

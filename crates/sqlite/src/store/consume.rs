@@ -165,8 +165,8 @@ impl Transaction<'_> {
         for lease in state.held.values() {
             self.requeue(lease)?;
         }
-        for source in &state.sources {
-            self.remove_consumer(session, source.queue_id)?;
+        for queue_id in state.sources.keys() {
+            self.remove_consumer(session, *queue_id)?;
         }
         self.effects.push(Effect::Closed { session });
         Ok(())

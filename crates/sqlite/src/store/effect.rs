@@ -1,7 +1,5 @@
 //! The changes in memory that follow from a transaction. The database thread applies them after the commit.
 
-use std::sync::Arc;
-
 use celeriac_broker::Prefetch;
 
 use crate::lease::{FetchedMessage, Source};
@@ -22,7 +20,7 @@ pub(crate) enum Effect {
     /// A session has settled deliveries.
     Settled { session: u64, tags: Vec<u64> },
     /// Messages were fetched for a session.
-    Fetched { session: u64, queue: Arc<str>, messages: Vec<FetchedMessage> },
+    Fetched { session: u64, source: Source, messages: Vec<FetchedMessage> },
     /// A session has ended.
     Closed { session: u64 },
 }

@@ -6,7 +6,6 @@
 //! countdowns have a query of their own, so that other messages overtake them. A session that holds enough of them has
 //! a *horizon*, and takes only those that are due before it.
 
-use celeriac_broker::Prefetch;
 use rusqlite::params_from_iter;
 
 use super::{Effect, Transaction};
@@ -63,23 +62,22 @@ struct Row {
 impl Transaction<'_> {
     /// Whether there is a message for a session with free places, or a session whose queue was deleted.
     pub(crate) fn has_work(&self) -> Result<bool, TransactionError> {
-        let sql = "SELECT EXISTS (SELECT 1 FROM kombu_message WHERE queue_id = ?1 AND visible = 1)";
-        for session in self.sessions.values() {
-            for source in &session.sources {
-                let ready = || match session.horizon() {
-                    None => self.row(sql, [source.queue_id], |row| row.get(0)).map(Option::unwrap_or_default),
-                    Some(horizon) => self.has_any_before(source.queue_id, horizon),
-                };
-                if !self.has_queue(source.queue_id)? || (session.room(source) > 0 && ready()?) {
+        for (id, session) in self.sessions {
+            if !self.deleted_sources(*id, session)?.is_empty() {
+                return Ok(true);
+            }
+            let mut first = 0;
+            while let Some(source) = self.next_ready(session, first, |source| session.room(source, 0) > 0)? {
+                if session
+                    .horizon()
+                    .map_or(Ok(true), |horizon| self.has_any_before(source.queue_id, horizon))?
+                {
                     return Ok(true);
                 }
+                first = source.queue_id + 1;
             }
         }
         Ok(false)
-    }
-
-    fn has_queue(&self, queue_id: i64) -> rusqlite::Result<bool> {
-        self.exists("SELECT 1 FROM kombu_queue WHERE id = ?1", [queue_id])
     }
 
     /// Fetches for each session as many messages as it has free places.
@@ -103,26 +101,28 @@ impl Transaction<'_> {
     }
 
     fn fetch_for(&mut self, id: u64, session: &Session) -> Result<(), TransactionError> {
+        for queue_id in self.deleted_sources(id, session)? {
+            self.effects.push(Effect::Cancelled { session: id, queue_id });
+        }
         let mut taken = 0;
-        for source in session.sources_in_turn() {
-            if !self.has_queue(source.queue_id)? {
-                self.effects.push(Effect::Cancelled { session: id, queue_id: source.queue_id });
-                continue;
+        for (mut first, end) in [(session.turn, i64::MAX), (0, session.turn)] {
+            while let Some(source) =
+                self.next_ready(session, first, |source| session.room(source, taken) > 0)?
+                && source.queue_id < end
+            {
+                first = source.queue_id + 1;
+                let room = session.room(source, taken);
+                let messages = self.take(session, source, room.min(MAX_MESSAGES))?;
+                if messages.is_empty() {
+                    continue;
+                }
+                taken += messages.iter().filter(|message| message.lease.is_some()).count();
+                if messages.len() < room {
+                    // The limits of a transaction may have left messages behind.
+                    self.effects.push(Effect::Ready);
+                }
+                self.effects.push(Effect::Fetched { session: id, source: source.clone(), messages });
             }
-            let room = match session.prefetch {
-                Prefetch::Session(_) if !source.no_ack => session.room(source).saturating_sub(taken),
-                _ => session.room(source),
-            };
-            let messages = self.take(session, source, room.min(MAX_MESSAGES))?;
-            if messages.is_empty() {
-                continue;
-            }
-            taken += messages.iter().filter(|message| message.lease.is_some()).count();
-            if messages.len() < room {
-                // The limits of a transaction may have left messages behind.
-                self.effects.push(Effect::Ready);
-            }
-            self.effects.push(Effect::Fetched { session: id, queue: source.queue.clone(), messages });
         }
         Ok(())
     }
@@ -152,8 +152,7 @@ impl Transaction<'_> {
         limit: usize,
     ) -> Result<Vec<FetchedMessage>, TransactionError> {
         let (mut rows, mut bytes, horizon) = (Vec::new(), 0, session.horizon());
-        let queries = if limit == 0 { &[] } else { self.queries(session, source)? };
-        for sql in queries {
+        for sql in self.queries(session, source)? {
             let mut found = self.select(sql, source.queue_id, limit - rows.len(), horizon, &mut bytes)?;
             let unmarked = if session.passes_countdowns { self.cut_at_unmarked(&mut found) } else { None };
             self.lease(source, &found)?;
