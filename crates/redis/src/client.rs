@@ -78,7 +78,7 @@ impl RedisClient {
         let mut keys = client.permitted_keys().await.map_err(refused)?;
         if !endpoint.target.is_cluster() {
             client.require_all_keys().await.map_err(refused)?;
-            endpoint.may_get_keys.store(true, Ordering::Relaxed);
+            endpoint.retries_moved.store(true, Ordering::Relaxed);
         } else if keys.channels.has_patterns {
             keys.channels.has_patterns = client.knows_patterns().await.map_err(refused)?;
         }

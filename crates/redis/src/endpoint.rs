@@ -18,8 +18,8 @@ pub(crate) struct Endpoint {
     pub target: Target,
     pub keys: Arc<Keys>,
     pub logged: Arc<Logged>,
-    /// Whether `MOVED` may pass: this address has had the keys before, or is one of several.
-    pub may_get_keys: Arc<AtomicBool>,
+    /// Whether `MOVED` is worth another attempt: this address has had the keys before, or is one of several.
+    pub retries_moved: Arc<AtomicBool>,
     /// The connections that have ended without unregistering. The next one requeues what they held.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
     /// The sessions of such connections. Before it requeues, the next one takes over the leases of their running tasks.

@@ -35,7 +35,7 @@ struct Pending {
     lists: HashMap<Vec<u8>, List>,
     changed_lists: HashSet<Vec<u8>>,
     /// The lists that anybody has changed, this connection too.
-    stirred: HashSet<List>,
+    touched: HashSet<List>,
     fanout: FanoutBuffer,
     end: Option<EndReason>,
 }
@@ -75,16 +75,16 @@ impl Signals {
     }
 
     pub(crate) fn lists_changed(&self, change: Change<'_>) {
-        let Pending { lists, changed_lists, stirred, .. } = &mut *self.pending();
-        let mut stir = |key: &[u8]| lists.get(key).map(|list| stirred.insert(list.clone())).is_some();
+        let Pending { lists, changed_lists, touched, .. } = &mut *self.pending();
+        let mut touch = |key: &[u8]| lists.get(key).map(|list| touched.insert(list.clone())).is_some();
         // The empty name stands for changes without a notification of Redis.
         match change {
-            Change::Notified(keys) => changed_lists.extend(keys.iter().filter(|key| stir(key)).cloned()),
+            Change::Notified(keys) => changed_lists.extend(keys.iter().filter(|key| touch(key)).cloned()),
             Change::Own(keys) => {
-                changed_lists.extend(keys.iter().filter(|key| stir(key.as_bytes())).map(|_| Vec::new()))
+                changed_lists.extend(keys.iter().filter(|key| touch(key.as_bytes())).map(|_| Vec::new()))
             }
             Change::All => {
-                stirred.extend(lists.values().cloned());
+                touched.extend(lists.values().cloned());
                 changed_lists.insert(Vec::new());
             }
         }
@@ -97,7 +97,7 @@ impl Signals {
     /// changed too; and all these lists.
     pub(crate) fn take_changes(&self) -> (HashSet<Vec<u8>>, HashSet<List>) {
         let mut pending = self.pending();
-        (std::mem::take(&mut pending.changed_lists), std::mem::take(&mut pending.stirred))
+        (std::mem::take(&mut pending.changed_lists), std::mem::take(&mut pending.touched))
     }
 
     /// Buffers a message of a fan-out exchange, for `ttl` at most.

@@ -79,7 +79,7 @@ impl AddressList {
     pub fn add(&self, mut transport: RedisTransport) -> RedisTransport {
         transport.endpoint.lost_owners = self.lost_owners.clone();
         transport.endpoint.lost_sessions = self.lost_sessions.clone();
-        transport.endpoint.may_get_keys = Arc::new(true.into());
+        transport.endpoint.retries_moved = Arc::new(true.into());
         transport.refuse_replicas()
     }
 }
@@ -97,13 +97,13 @@ impl FromStr for RedisTransport {
         target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
-        let (logged, may_get_keys, lost_owners, lost_sessions, terms) = Default::default();
+        let (logged, retries_moved, lost_owners, lost_sessions, terms) = Default::default();
         let polling_interval = polling_interval(&urls.first);
         let endpoint = Endpoint {
             target,
             keys,
             logged,
-            may_get_keys,
+            retries_moved,
             lost_owners,
             lost_sessions,
             terms,

@@ -88,3 +88,32 @@ async fn without_notifications_a_busy_queue_hides_no_other_and_no_deletion() {
     tokio::time::timeout(DEADLINE, finding).await.unwrap();
     assert_eq!(seen, ["t0", "t20", "t39"].map(str::to_owned).into());
 }
+
+#[tokio::test]
+async fn an_urgent_message_overtakes_other_backlogs_although_its_queue_has_one_that_is_less_urgent() {
+    for tracking in ["+client|tracking", "-client|tracking"] {
+        let server = Redis::start();
+        server.cli(&["ACL", "SETUSER", "default", tracking]);
+        let (_connection, session, mut inbox) = tenants(&server.url(0), 12, Prefetch::Nothing).await;
+        let other = connect(&server.url(0)).await;
+        let send = async |queue: &str, priority| {
+            other.publish(&Address::queue(queue), message(priority, Some(priority))).await.unwrap();
+        };
+        for queue in ["t1", "t2", "t3", "t4", "t5"].repeat(2) {
+            send(queue, 3).await;
+        }
+        send("t0", 9).await;
+        send("t0", 0).await;
+        session.set_prefetch(Prefetch::Session(1)).await.unwrap();
+        let mut urgent = 0;
+        let finding = async {
+            while urgent < 3 {
+                let delivery = next(&mut inbox).await;
+                urgent += usize::from(body(&delivery) == "0");
+                send(&delivery.queue, body(&delivery).parse().unwrap()).await;
+                session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+            }
+        };
+        tokio::time::timeout(DEADLINE, finding).await.unwrap();
+    }
+}

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
 _installed: dict[str, tuple[Callable[[Any], None], ...]] = {}
 
 
-def install(changes: dict[str, Callable[[Any], None]]) -> None:
+def install(changes: Mapping[str, Callable[[Any], None]]) -> None:
     """`changes` has a patching function for each module's name. Each is installed once; a module may have several."""
     if not any(isinstance(finder, Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, Finder())

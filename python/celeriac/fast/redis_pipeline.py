@@ -49,6 +49,8 @@ class Pipeline(Generic[T]):
                 if not idle or idle[-1]._sock is None or self.pool.pid != os.getpid():
                     return False
                 self.connection = idle.pop()
+            elif getattr(self.connection, "is_stale", False):  # one to a cluster would drop the replies that are due
+                return False
             try:
                 self.connection.send_packed_command([command], check_health=False)
                 self.unanswered.append((subject, monotonic()))

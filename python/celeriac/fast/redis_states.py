@@ -19,7 +19,8 @@ from celery.states import FAILURE, READY_STATES, SUCCESS
 
 from ..compat.patch import Unavailable, replace, require_stock
 from ..guards import retries
-from ..redis import backend as of_cluster
+from ..redis.backend import Backend as ClusterBackend
+from ..redis.client import Client as ClusterClient
 from . import redis_script, redis_values, sentry
 from .path import FastPath
 from .redis_script import LARGE, NO_PART, OLDER, REPLACES_NOTHING, STORED, Part
@@ -34,7 +35,7 @@ TRANSIENT = re.compile(
     re.IGNORECASE,
 )
 #: Each backend that the script can serve, with the class of its client.
-CLIENTS = {RedisBackend: redis.Redis, of_cluster.Backend: of_cluster.Client}
+CLIENTS = {RedisBackend: redis.Redis, ClusterBackend: ClusterClient}
 
 #: The id under which this process has stored a state last. `deferral_rules.py` reads it.
 last_written: Any = None

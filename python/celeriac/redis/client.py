@@ -99,10 +99,10 @@ class RepeatingPipeline:
         return answers
 
 
-class Pipeline(RepeatingPipeline, redis.client.Pipeline):  # type: ignore[misc]
+class Pipeline(RepeatingPipeline, redis.client.Pipeline):
     pass
 
 
-class Client(Repeating, redis.Redis):  # type: ignore[misc]
+class Client(Repeating, redis.Redis):
     def pipeline(self, transaction: bool = True, shard_hint: Any = None) -> Pipeline:
         return Pipeline(self.connection_pool, self.response_callbacks, transaction, shard_hint)

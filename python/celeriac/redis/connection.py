@@ -20,7 +20,7 @@ SILENCE, WITNESSES = 2.0, 2
 NODE_TIMEOUT = 5.0
 
 
-class Dialing(redis.Connection):  # type: ignore[misc]
+class Dialing(redis.Connection):
     """Opens its socket to `node`. TLS verifies `host`, which may be another name."""
 
     host: str
@@ -35,7 +35,7 @@ class Dialing(redis.Connection):  # type: ignore[misc]
             self.host = name
 
 
-class Connection(redis.Connection):  # type: ignore[misc]
+class Connection(redis.Connection):
     """`cluster` says where it leads. With `only`, it leads to that node."""
 
     def __init__(self, cluster: Cluster, only: Node | None = None, **options: Any) -> None:
@@ -119,5 +119,5 @@ class Connection(redis.Connection):  # type: ignore[misc]
         return False
 
 
-class SSLConnection(Connection, redis.SSLConnection, Dialing):  # type: ignore[misc]
+class SSLConnection(Connection, redis.SSLConnection, Dialing):
     pass

@@ -32,6 +32,8 @@ def normalised(text: str) -> str:
         path, mark, query = rest.partition("?")
         if path.strip("/") not in ("", "0"):
             raise ValueError("A Redis Cluster has only database 0")
+        if misplaced := re.search(r"(?:^|&)(hash_tag|global_keyprefix)=", query):
+            raise ValueError(f"In a Python app, {misplaced[1]} is a transport option, and no part of the URL")
         login = login.replace(";", "%3B").replace("[", "%5B").replace("]", "%5D")
         urls += [f"{SPELLINGS[scheme.lower()]}://{login}{host.strip()}/0{mark}{query}" for host in hosts.split(",")]
     nodes_of(urls)

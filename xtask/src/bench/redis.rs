@@ -49,6 +49,7 @@ pub fn redis(options: &Options) -> Result<()> {
         ("queues-redis-live", Load { is_live: true, ..load }),
         ("queues-redis-celery", Load { program: None, count: count / 5, ..load }),
         ("queues-rabbitmq", Load { broker: "rabbitmq", ..load }),
+        ("queues-rabbitmq-celery", Load { broker: "rabbitmq", program: None, count: count / 5, ..load }),
         ("queues-sqlite", Load { broker: "sqlite", count: count / 5, ..load }),
     ];
     let queues = queues.map(|(name, load)| {
@@ -70,6 +71,9 @@ fn measure(
         "redis" => Some(Broker::Redis(Redis::start_with(&["--appendonly", "no"]))),
         name => Some(Broker::start(name)),
     };
+    if let Some(Broker::Cluster(cluster)) = &server {
+        cluster.replica().kill(); // one server has none either
+    }
     let url =
         server.as_ref().map_or("sqla+sqlite:///broker.db".to_owned(), |server| server.url(server.port()));
     let launcher = launcher.env("PYTHONPATH", workspace_root().join("python")).env("BROKER", &url);

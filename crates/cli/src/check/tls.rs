@@ -38,8 +38,7 @@ impl Tls {
         let has_options =
             url.parameter("ssl").is_none() && options.iter().any(|name| url.parameter(name).is_some());
         let is_on = match url.scheme.as_str() {
-            "sentinel" => is("ssl", &["true", "1", "yes"]) || has_options,
-            "rediscluster" | "redis+cluster" => has_options,
+            "sentinel" | "rediscluster" | "redis+cluster" => is("ssl", &["true", "1", "yes"]) || has_options,
             scheme => scheme == "amqps" || scheme.starts_with("rediss"),
         };
         let is_unverified = match url.parameter("verify").filter(|_| url.scheme == "amqps") {

@@ -55,7 +55,7 @@ pub(super) fn refusal(endpoint: &Endpoint, error: &RedisError) -> Error {
     let broker = endpoint.target.display_url();
     match remedy_for_cluster(error).filter(|_| !endpoint.target.is_cluster()) {
         None => connect_error(broker, error),
-        Some(reason) if error.code() == Some("MOVED") && endpoint.may_get_keys.load(Relaxed) => {
+        Some(reason) if error.code() == Some("MOVED") && endpoint.retries_moved.load(Relaxed) => {
             Error::Connect { broker: broker.to_owned(), reason }
         }
         Some(reason) => Error::AccessRefused { broker: broker.to_owned(), reason },

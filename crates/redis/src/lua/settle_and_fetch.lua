@@ -181,12 +181,14 @@ for index = 1, #queues do
     if first <= last_step then
         more[#more + 1], more[#more + 2] = index, first
         local expires = queue.row and queue.row:match('^(%d+)|')
+        queue.is_changed = queue.is_changed or expires
         for step = 1, expires and STEPS or 0 do
             call('PEXPIRE', KEYS[queue.keys + step], expires)
         end
-    elseif queue.is_changed then
+    end
+    if queue.is_changed and first > 1 then
         -- Redis notifies a client once when a key that it has read changes, and this script has just changed one. A queue with
-        -- more messages needs no notification, since the session fetches again.
+        -- more messages in its first list needs no notification, since none could be more urgent.
         call('EXISTS', unpack(KEYS, queue.keys + 1, queue.keys + STEPS))
     end
 end

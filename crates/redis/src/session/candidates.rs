@@ -3,54 +3,80 @@
 //! A session with few queues reads them all each time. One with many reads only *candidates*: those that may have
 //! messages. That matters most before Redis 7.2, which tracks every key of a script anew for each read within it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::held::ConsumedQueue;
-use crate::signals::List;
+use crate::options::Order;
 
 /// So many queues are few.
 pub(super) const FEW: usize = 8;
 /// The most candidates of one fetch.
 const AT_ONCE: usize = 4;
 
-/// Each candidate, with the first of its lists that may have messages.
-#[derive(Default)]
-pub(super) struct Candidates(HashMap<Arc<str>, usize>);
+/// Where a candidate stands: the first of its lists that may have messages, its turn, and its name.
+type Rank = (usize, u64, Arc<str>);
+
+pub(super) struct Candidates {
+    order: Order,
+    /// With round robin, a queue that becomes a candidate again goes to the end.
+    last_turn: u64,
+    queues: BTreeMap<Rank, ConsumedQueue>,
+    ranks: HashMap<Arc<str>, Rank>,
+}
 
 /// What one fetch reads.
-#[derive(Default)]
 pub(super) struct Choice<'a> {
+    /// In the order in which they are served.
     pub queues: Vec<&'a ConsumedQueue>,
     /// It takes nothing from the lists after this one, because other queues may have more urgent messages.
     pub last_step: Option<usize>,
+    /// Whether it leaves out a queue that has no room.
+    pub has_skipped: bool,
 }
 
 impl Candidates {
-    pub(super) fn add(&mut self, (queue, step): List) {
-        self.0.entry(queue).and_modify(|first| *first = step.min(*first)).or_insert(step);
+    pub(super) fn new(order: Order) -> Self {
+        Candidates { order, last_turn: 0, queues: BTreeMap::new(), ranks: HashMap::new() }
+    }
+
+    /// Notes that the list of this step may have messages.
+    pub(super) fn add(&mut self, queue: &ConsumedQueue, step: usize) {
+        if self.first_step(queue).is_some_and(|first| first <= step) {
+            return;
+        }
+        self.remove(&queue.name);
+        self.last_turn += 1;
+        let turn = match self.order {
+            Order::RoundRobin => self.last_turn,
+            Order::Priority => queue.number,
+            Order::Sorted => 0,
+        };
+        let rank = (step, turn, queue.name.clone());
+        self.ranks.insert(queue.name.clone(), rank.clone());
+        self.queues.insert(rank, queue.clone());
     }
 
     pub(super) fn remove(&mut self, queue: &str) {
-        self.0.remove(queue);
+        self.ranks.remove(queue).map(|rank| self.queues.remove(&rank));
     }
 
-    pub(super) fn has(&self, queue: &ConsumedQueue) -> bool {
-        self.0.contains_key(&queue.name)
+    /// The first list of a candidate that may have messages.
+    pub(super) fn first_step(&self, queue: &ConsumedQueue) -> Option<usize> {
+        self.ranks.get(&queue.name).map(|(step, ..)| *step)
     }
 
-    /// The most urgent candidates among `queues`, which are in the order in which they are served.
-    pub(super) fn choose<'a>(&self, queues: Vec<&'a ConsumedQueue>) -> Choice<'a> {
-        let mut urgent: Vec<_> = queues
-            .into_iter()
-            .enumerate()
-            .filter_map(|(turn, queue)| Some((*self.0.get(&queue.name)?, turn, queue)))
-            .collect();
-        urgent.sort_by_key(|(step, ..)| *step);
-        let last_step = urgent.get(AT_ONCE).map(|(step, ..)| *step);
-        urgent.truncate(AT_ONCE);
-        urgent.sort_by_key(|(_, turn, _)| *turn);
-        Choice { queues: urgent.into_iter().map(|(.., queue)| queue).collect(), last_step }
+    /// The most urgent candidates that have room.
+    pub(super) fn choose(&self, has_room: impl Fn(&ConsumedQueue) -> bool) -> Choice<'_> {
+        let mut has_skipped = false;
+        let mut urgent = self.queues.iter().filter(|(_, queue)| {
+            has_skipped |= !has_room(queue);
+            has_room(queue)
+        });
+        let mut chosen: Vec<_> = urgent.by_ref().take(AT_ONCE).collect();
+        let last_step = urgent.next().map(|((step, ..), _)| *step);
+        chosen.sort_by_key(|((_, turn, name), _)| (turn, name));
+        Choice { queues: chosen.into_iter().map(|(_, queue)| queue).collect(), last_step, has_skipped }
     }
 }
 
@@ -58,24 +84,39 @@ impl Candidates {
 mod tests {
     use super::*;
 
+    fn candidates(order: Order, added: &[(char, usize)]) -> Candidates {
+        let mut candidates = Candidates::new(order);
+        for &(letter, step) in added {
+            let (name, number) = (letter.to_string().into(), 200 - u64::from(letter));
+            candidates.add(
+                &ConsumedQueue { name, number, no_ack: false, lists: [].into(), suffix: [].into() },
+                step,
+            );
+        }
+        candidates
+    }
+
+    fn chosen(candidates: &Candidates, full: &str) -> (String, Option<usize>, bool) {
+        let Choice { queues, last_step, has_skipped } = candidates.choose(|queue| *queue.name != *full);
+        (queues.iter().map(|queue| &*queue.name).collect(), last_step, has_skipped)
+    }
+
     #[test]
     fn a_fetch_reads_the_most_urgent_candidates_and_nothing_less_urgent_than_the_next() {
-        let queue = |name: char| ConsumedQueue {
-            name: name.to_string().into(),
-            no_ack: false,
-            lists: [].into(),
-            suffix: [].into(),
-        };
-        let (queues, mut candidates) = (Vec::from_iter(('a'..='h').map(queue)), Candidates::default());
-        let chosen = |candidates: &Candidates| {
-            let Choice { queues, last_step } = candidates.choose(queues.iter().collect());
-            (queues.iter().map(|queue| &*queue.name).collect::<String>(), last_step)
-        };
-        for (name, step) in [("a", 3), ("b", 2), ("c", 2), ("d", 2), ("g", 3), ("g", 0), ("g", 1), ("h", 1)] {
-            candidates.add((name.into(), step));
+        let added = [('a', 3), ('b', 2), ('c', 2), ('d', 2), ('g', 3), ('g', 0), ('g', 1), ('h', 1)];
+        let mut candidates = candidates(Order::Sorted, &added);
+        assert_eq!(chosen(&candidates, ""), ("bcgh".to_owned(), Some(2), false));
+        candidates.remove("b");
+        assert_eq!(chosen(&candidates, "g"), ("acdh".to_owned(), None, true));
+    }
+
+    #[test]
+    fn the_strategy_decides_between_equally_urgent_ones() {
+        for (order, expected) in
+            [(Order::RoundRobin, "caeb"), (Order::Priority, "edcb"), (Order::Sorted, "abcd")]
+        {
+            let added = ['c', 'a', 'e', 'c', 'b', 'd'].map(|letter| (letter, 0));
+            assert_eq!(chosen(&candidates(order, &added), "").0, expected);
         }
-        assert_eq!(chosen(&candidates), ("bcgh".to_owned(), Some(2)));
-        ["b", "g"].iter().for_each(|name| candidates.remove(name));
-        assert_eq!(chosen(&candidates), ("acdh".to_owned(), None));
     }
 }

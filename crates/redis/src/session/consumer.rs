@@ -20,7 +20,7 @@ use celeriac_broker::{Error, Event, Prefetch, Settlement, Subscription};
 use tokio::sync::mpsc;
 
 use super::command::Reply;
-use super::held::{ConsumedQueue, HeldDeliveries, PendingSettlements};
+use super::held::{HeldDeliveries, PendingSettlements};
 use super::large::LargeMessages;
 use super::line::Line;
 use super::passed::PassedCountdowns;
@@ -77,7 +77,10 @@ impl Consumer {
             held: HeldDeliveries::new(prefetch),
             leases: SessionLeases::new(connection.clone(), id),
             renewal: LeaseRenewal::new(connection.client.keys.options.visibility_timeout),
-            polling: Polling::new(connection.pulse.clone()),
+            polling: Polling::new(
+                connection.pulse.clone(),
+                connection.client.keys.options.queue_order_strategy,
+            ),
             line: Line::new(connection.clone(), id),
             large: LargeMessages::new(connection.clone()),
             passed: PassedCountdowns::new(connection.clone(), id),
@@ -94,8 +97,10 @@ impl Consumer {
 
     /// Whether the lists may have messages, there is room for some, and Redis has not refused the last fetch.
     pub(super) fn can_fetch(&self) -> bool {
-        let has_room = |queue: &ConsumedQueue| self.held.has_room(queue);
-        self.polling.is_due && !self.polling.is_refused && self.queues.with_lists().any(has_room)
+        // This spares a full session the search through all its queues.
+        let may_have_room = self.held.total_room() > 0 || self.queues.has_no_ack;
+        let has_room = || self.queues.with_lists().any(|queue| self.held.has_room(queue));
+        self.polling.is_due && !self.polling.is_refused && may_have_room && has_room()
     }
 
     /// A fetch is due unless the new limit certainly adds no room. `room(0, 0)` is the room with nothing held.
@@ -163,7 +168,8 @@ impl Consumer {
     /// Whether the session waits in line at all its lists, and has any. Fan-out queues are not among `with_lists`.
     pub(super) fn is_in_line(&self) -> bool {
         let steps = self.connection.client.keys.options.priority_steps.len();
-        self.line.waits() >= steps && self.line.waits() == steps * self.queues.with_lists().count()
+        let waits = self.line.waits();
+        waits >= steps && waits == steps * self.queues.with_lists().take(waits + 1).count()
     }
 
     /// Blocks on the lists that need it (all of them without notifications), unless there is something to fetch.

@@ -37,6 +37,8 @@ struct HeldOfQueue {
 #[derive(Debug, Clone)]
 pub(super) struct ConsumedQueue {
     pub name: Arc<str>,
+    /// It rises with each subscription of a session.
+    pub number: u64,
     /// Its messages need no settlement, so they are not leased.
     pub no_ack: bool,
     /// The keys of its lists, in the order in which they are served.
@@ -259,7 +261,13 @@ mod tests {
     }
 
     fn queue() -> ConsumedQueue {
-        ConsumedQueue { name: "a".into(), no_ack: false, lists: Arc::default(), suffix: Arc::default() }
+        ConsumedQueue {
+            number: 0,
+            name: "a".into(),
+            no_ack: false,
+            lists: Arc::default(),
+            suffix: Arc::default(),
+        }
     }
 
     #[test]

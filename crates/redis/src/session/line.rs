@@ -21,7 +21,7 @@
 //! | keeps missing while it waits | ignores them too: they may concern a list of that name in another database |
 //! | has no notifications | always waits |
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,8 +71,12 @@ pub(super) struct Line {
     session: u64,
     /// The number of the last claim, which makes its lease's tag unique.
     last_number: u64,
-    /// The lists of all queues, the most urgent priority first.
+    /// The lists at which something is going on, the most urgent priority first.
     places: Vec<Place>,
+    /// All others by their names, so that thousands of them cost no time.
+    resting: HashMap<Vec<u8>, Place>,
+    /// Without notifications, the session may wait at any list, so none rests.
+    is_everywhere: bool,
     waits: JoinSet<RedisResult<Turn>>,
     /// The claims of waits that have ended, until the session has released them.
     ended: Vec<Arc<Claim>>,
@@ -104,6 +108,14 @@ struct Place {
 }
 
 impl Place {
+    fn may_rest(&self) -> bool {
+        !self.is_changed
+            && !self.is_muted
+            && self.turn.is_none()
+            && self.wait.is_none()
+            && self.cut_off.is_none()
+    }
+
     fn is_crowded(&self) -> bool {
         self.consumers >= CROWD
     }
@@ -122,8 +134,19 @@ impl Place {
 
 impl Line {
     pub(super) fn new(connection: Arc<ConnectionState>, session: u64) -> Self {
-        let (places, waits, ended, spare_sockets) = Default::default();
-        Line { connection, session, last_number: 0, places, waits, ended, spare_sockets, is_denied: false }
+        let (places, resting, is_everywhere, waits, ended, spare_sockets, is_denied) = Default::default();
+        Line {
+            connection,
+            session,
+            last_number: 0,
+            places,
+            resting,
+            is_everywhere,
+            waits,
+            ended,
+            spare_sockets,
+            is_denied,
+        }
     }
 
     pub(super) fn add(&mut self, queue: &ConsumedQueue, consumers: usize) {
@@ -131,28 +154,39 @@ impl Line {
             self.last_number += 1;
             let claim =
                 Claim::new(&self.connection, self.session, self.last_number, &queue.name, list.clone());
-            self.places.push(Place {
-                queue: queue.clone(),
-                step,
-                claim: Arc::new(claim),
-                is_changed: false,
-                is_muted: false,
-                misses: 0,
-                consumers,
-                turn: None,
-                wait: None,
-                cut_off: None,
-                has_waited: false,
-                not_before: Instant::now(),
-                pauses: Backoff::new(PAUSES.0, PAUSES.1),
-            });
+            self.resting.insert(
+                list.as_bytes().to_vec(),
+                Place {
+                    queue: queue.clone(),
+                    step,
+                    claim: Arc::new(claim),
+                    is_changed: false,
+                    is_muted: false,
+                    misses: 0,
+                    consumers,
+                    turn: None,
+                    wait: None,
+                    cut_off: None,
+                    has_waited: false,
+                    not_before: Instant::now(),
+                    pauses: Backoff::new(PAUSES.0, PAUSES.1),
+                },
+            );
         }
-        self.places.sort_by_key(|place| place.step);
+    }
+
+    fn wake(&mut self, places: Vec<Place>) {
+        if !places.is_empty() {
+            self.places.extend(places);
+            self.places.sort_by_key(|place| (place.step, place.queue.number));
+        }
     }
 
     /// Leaves the lists of these queues. Redis may fill their claims until the session has unsubscribed.
     pub(super) fn remove(&mut self, is_removed: impl Fn(&str) -> bool) {
-        for place in self.places.extract_if(.., |place| is_removed(&place.queue.name)) {
+        let resting =
+            self.resting.extract_if(|_, place| is_removed(&place.queue.name)).map(|(_, place)| place);
+        for place in self.places.extract_if(.., |place| is_removed(&place.queue.name)).chain(resting) {
             place.wait.inspect(AbortHandle::abort);
             self.ended.extend(place.has_waited.then_some(place.claim));
         }
@@ -161,6 +195,8 @@ impl Line {
     /// Records notifications of Redis. Returns whether the session has to fetch. It has to for any notification that is
     /// not ignored, and after it has stopped waiting at a list whose notifications it ignored.
     pub(super) fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
+        let woken = lists.iter().filter_map(|list| self.resting.remove(list)).collect();
+        self.wake(woken);
         let (mut ignored, mut has_left_muted) = (0, false);
         for place in &mut self.places {
             let is_changed = lists.contains(place.claim.list.as_bytes());
@@ -184,6 +220,9 @@ impl Line {
 
     /// Records that a fetch has taken messages of a queue.
     pub(super) fn served(&mut self, queue: &ConsumedQueue) {
+        for list in queue.lists.iter() {
+            self.resting.get_mut(list.as_bytes()).into_iter().for_each(|place| place.misses = 0);
+        }
         for place in self.places.iter_mut().filter(|place| place.queue.name == queue.name) {
             (place.is_changed, place.misses) = (false, 0);
             place.turn = place.turn.filter(|_| place.wait.is_some() || place.is_crowded());
@@ -214,6 +253,11 @@ impl Line {
         everywhere: bool,
         has_room: impl Fn(&ConsumedQueue) -> bool,
     ) -> Result<(), Error> {
+        self.is_everywhere = everywhere;
+        if everywhere {
+            let all = self.resting.drain().map(|(_, place)| place).collect();
+            self.wake(all);
+        }
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
         let may_doze = self.connection.pulse.doze.is_some();
@@ -323,6 +367,8 @@ impl Line {
             place.is_muted = false;
             place.cut_off.take_if(|since| since.elapsed() > CLOSING_TIME);
         }
+        let resting = self.places.extract_if(.., |place| !self.is_everywhere && place.may_rest());
+        self.resting.extend(resting.map(|place| (place.claim.list.as_bytes().to_vec(), place)));
     }
 
     fn deny(&mut self, reason: &str) {

@@ -12,8 +12,8 @@
 //! | has neither | ten times as often |
 //! | is idle, and may doze (`pulse.rs`) | once in each doze, or every 5 minutes if it waits in line at all its lists |
 //!
-//! With many queues, a poll is a *scan*, which finds the candidates for a fetch (`candidates.rs`). A busy session scans too,
-//! since its fetches read only these. With notifications, each scan looks at the next few queues only.
+//! With many queues, fetches and polls read only the candidates (`candidates.rs`), and a *scan* looks for further ones. A
+//! *round* of scans covers all queues. Without notifications that is one scan.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep_until};
 use super::candidates::Candidates;
 use super::held::ConsumedQueue;
 use crate::client::RedisClient;
+use crate::options::Order;
 use crate::pulse::{INTERVAL, Pulse};
 
 /// The time between two polls doubles from the first to the second while nothing happens. An idle session polls even
@@ -38,7 +39,9 @@ const IN_LINE_INTERVAL: Duration = Duration::from_secs(300);
 const UNWATCHED_FACTOR: u32 = 10;
 /// How many queues one command of a scan looks at.
 const SCANNED_TOGETHER: usize = 16;
-/// The least time between two scans for each queue, if they look at all.
+/// With notifications, a round has about so many scans.
+const SCANS_PER_ROUND: usize = 10;
+/// Without them, each queue adds this to the time between two scans.
 const TIME_PER_QUEUE: Duration = Duration::from_micros(500);
 
 pub(super) struct Polling {
@@ -58,17 +61,19 @@ pub(super) struct Polling {
     polled: Instant,
     /// Whether the last poll also looked for deleted queues.
     counted_queues: bool,
+    /// The same for this round of scans.
+    round_counts_queues: bool,
     next_scan: Instant,
     /// With notifications, the last queue that was scanned. They take turns by their names.
     last_scanned: Arc<str>,
 }
 
 impl Polling {
-    pub(super) fn new(pulse: Arc<Pulse>) -> Self {
+    pub(super) fn new(pulse: Arc<Pulse>, order: Order) -> Self {
         let now = Instant::now();
         Polling {
             is_due: false,
-            candidates: Candidates::default(),
+            candidates: Candidates::new(order),
             has_skipped: false,
             is_refused: false,
             has_notifications: true,
@@ -77,6 +82,7 @@ impl Polling {
             fetched: now,
             polled: now,
             counted_queues: false,
+            round_counts_queues: false,
             next_scan: now,
             last_scanned: Arc::default(),
         }
@@ -113,28 +119,23 @@ impl Polling {
         }
     }
 
-    /// Finds out whether to fetch from these queues.
+    /// Finds out with one command whether to fetch from these queues.
     pub(super) async fn poll(
         &mut self,
         client: &RedisClient,
         queues: &[&ConsumedQueue],
-        are_many: bool,
     ) -> Result<(), Error> {
         (self.polled, self.is_refused) = (Instant::now(), false);
         let is_notified = std::mem::take(&mut self.is_notified);
-        self.is_due |=
-            queues.is_empty() || (are_many && queues.iter().any(|queue| self.candidates.has(queue)));
-        if self.is_due {
-            return Ok(());
-        } else if are_many {
-            return self.scan(client, queues.iter().copied()).await;
+        if !self.is_due && !queues.is_empty() {
+            self.counted_queues = is_notified || !self.counted_queues;
+            let queues: Vec<_> = queues.iter().map(|queue| (*queue, queue.lists.len())).collect();
+            self.is_due = has_news(client, &queues, self.counted_queues).await?;
         }
-        self.counted_queues = is_notified || !self.counted_queues;
-        self.is_due = has_news(client, queues, self.counted_queues).await?;
         Ok(())
     }
 
-    /// Looks for further candidates among these queues, if the last scan was long enough ago.
+    /// Looks among these queues for messages that no candidate stands for, if the last scan was long enough ago.
     pub(super) async fn scan(
         &mut self,
         client: &RedisClient,
@@ -143,25 +144,30 @@ impl Polling {
         if Instant::now() < self.next_scan {
             return Ok(());
         }
-        let mut queues: Vec<_> = queues.filter(|queue| !self.candidates.has(queue)).collect();
+        let steps = |queue: &ConsumedQueue| self.candidates.first_step(queue).unwrap_or(queue.lists.len());
+        let mut queues: Vec<_> =
+            queues.map(|queue| (queue, steps(queue))).filter(|(_, steps)| *steps > 0).collect();
         let mut pause = (TIME_PER_QUEUE * queues.len() as u32).max(MIN_INTERVAL / UNWATCHED_FACTOR);
         let mut ends_round = true;
         if self.has_notifications {
-            queues.retain(|queue| queue.name > self.last_scanned);
-            queues.sort_unstable_by_key(|queue| &queue.name);
-            (ends_round, pause) = (queues.len() <= SCANNED_TOGETHER, MAX_INTERVAL - INTERVAL);
-            queues.truncate(SCANNED_TOGETHER);
-            self.last_scanned =
-                queues.last().filter(|_| !ends_round).map(|queue| queue.name.clone()).unwrap_or_default();
+            let share = SCANNED_TOGETHER.max(queues.len() / SCANS_PER_ROUND);
+            queues.retain(|(queue, _)| queue.name > self.last_scanned);
+            queues.sort_unstable_by_key(|(queue, _)| &queue.name);
+            // An idle session's poll may come a heartbeat early.
+            (ends_round, pause) = (queues.len() <= share, MAX_INTERVAL - INTERVAL);
+            queues.truncate(share);
+            let last = queues.last().filter(|_| !ends_round);
+            self.last_scanned = last.map(|(queue, _)| queue.name.clone()).unwrap_or_default();
         }
         let groups = queues.chunks(SCANNED_TOGETHER);
         let found =
-            try_join_all(groups.clone().map(|group| has_news(client, group, self.counted_queues))).await?;
-        for queue in groups.zip(found).filter(|(_, has_news)| *has_news).flat_map(|(group, _)| group) {
-            self.candidates.add((queue.name.clone(), 0));
+            try_join_all(groups.clone().map(|group| has_news(client, group, self.round_counts_queues)))
+                .await?;
+        for (queue, _) in groups.zip(found).filter(|(_, has_news)| *has_news).flat_map(|(group, _)| group) {
+            self.candidates.add(queue, 0);
             self.is_due = true;
         }
-        self.counted_queues ^= ends_round;
+        self.round_counts_queues ^= ends_round;
         self.next_scan = Instant::now() + pause;
         Ok(())
     }
@@ -176,17 +182,19 @@ impl Polling {
     }
 }
 
-/// Finds out with one command whether any of these queues has a message, or with `counts_queues` is deleted.
+/// Finds out with one command whether any of these queues has a message in so many of its first lists, or with
+/// `counts_queues` is deleted.
 async fn has_news(
     client: &RedisClient,
-    queues: &[&ConsumedQueue],
+    queues: &[(&ConsumedQueue, usize)],
     counts_queues: bool,
 ) -> Result<bool, Error> {
     // `EXISTS` counts existing keys. Redis deletes an empty list, and a queue's set of consumers goes with the
     // queue. So the count equals the number of sets unless a message has come or a queue is gone. Both at once
     // cancel out, so every second poll omits the sets.
     let counted = if counts_queues { queues } else { &[] };
-    let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());
-    let keys: Vec<_> = lists.chain(counted.iter().map(|queue| client.keys.consumers(&queue.name))).collect();
+    let lists = queues.iter().flat_map(|(queue, steps)| queue.lists.iter().take(*steps).cloned());
+    let keys: Vec<_> =
+        lists.chain(counted.iter().map(|(queue, _)| client.keys.consumers(&queue.name))).collect();
     Ok(client.count_existing(&keys).await? != Some(counted.len()))
 }

@@ -1,5 +1,6 @@
 //! The queues that a session consumes, and its registration as their consumer.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_broker::{Error, Subscription};
@@ -20,11 +21,16 @@ pub(super) struct ConsumedQueues {
     fanout: Arc<FanoutSubscriptions>,
     signals: Arc<Signals>,
     session: u64,
+    /// In the order in which they are served, as long as they are few.
     queues: Vec<ConsumedQueue>,
+    by_name: HashMap<Arc<str>, ConsumedQueue>,
+    last_number: u64,
     /// Whether any queue has lists in Redis; one of a fan-out exchange has none.
     pub has_lists: bool,
     /// Whether more than [`FEW`] have.
     pub are_many: bool,
+    /// Whether the messages of one of them need no room.
+    pub has_no_ack: bool,
 }
 
 impl ConsumedQueues {
@@ -34,19 +40,23 @@ impl ConsumedQueues {
         signals: Arc<Signals>,
         session: u64,
     ) -> Self {
+        let (queues, by_name, last_number, has_lists, are_many, has_no_ack) = Default::default();
         ConsumedQueues {
             connection,
             fanout,
             signals,
             session,
-            queues: Vec::new(),
-            has_lists: false,
-            are_many: false,
+            queues,
+            by_name,
+            last_number,
+            has_lists,
+            are_many,
+            has_no_ack,
         }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&ConsumedQueue> {
-        self.queues.iter().find(|queue| *queue.name == *name)
+        self.by_name.get(name)
     }
 
     pub(super) fn with_lists(&self) -> impl Iterator<Item = &ConsumedQueue> {
@@ -69,8 +79,10 @@ impl ConsumedQueues {
             return Ok(());
         }
         let client = &self.connection.client;
+        self.last_number += 1;
         let queue = ConsumedQueue {
             name: name.into(),
+            number: self.last_number,
             no_ack: subscription.no_ack,
             lists: client.keys.lists(name).collect(),
             suffix: suffix(name).into(), // the bytes that follow the message in a lease
@@ -100,13 +112,14 @@ impl ConsumedQueues {
         // Lists need Redis's notifications of changes, or else more frequent polls. A fan-out queue has no lists.
         polling.has_notifications &= self.fanout.has_queue(name) || client.is_tracking().await;
         polling.is_due = true;
-        polling.candidates.add((queue.name.clone(), 0));
         if has_line {
             line.add(&queue, consumers);
         }
         if !self.fanout.has_queue(name) {
             self.signals.watch(&queue.name, &queue.lists);
+            polling.candidates.add(&queue, 0);
         }
+        self.by_name.insert(queue.name.clone(), queue.clone());
         self.queues.push(queue);
         self.count_lists();
         Ok(())
@@ -127,6 +140,7 @@ impl ConsumedQueues {
     }
 
     pub(super) async fn leave_all(&mut self) -> Result<(), Error> {
+        self.by_name.clear();
         for queue in std::mem::take(&mut self.queues) {
             self.leave(&queue.name).await?;
         }
@@ -134,9 +148,8 @@ impl ConsumedQueues {
     }
 
     fn remove(&mut self, name: &str) {
-        self.queues
-            .extract_if(.., |queue| *queue.name == *name)
-            .for_each(|queue| self.signals.unwatch(&queue.lists));
+        self.queues.retain(|queue| *queue.name != *name);
+        self.by_name.remove(name).inspect(|queue| self.signals.unwatch(&queue.lists));
         self.signals.with_fanout(|buffer| buffer.remove_queue(name));
         self.count_lists();
     }
@@ -144,6 +157,7 @@ impl ConsumedQueues {
     fn count_lists(&mut self) {
         let count = self.with_lists().take(FEW + 1).count();
         (self.has_lists, self.are_many) = (count > 0, count > FEW);
+        self.has_no_ack = self.queues.iter().any(|queue| queue.no_ack);
     }
 
     async fn leave(&self, name: &str) -> Result<(), Error> {
