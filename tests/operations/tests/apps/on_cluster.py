@@ -5,8 +5,8 @@ import os
 import time
 from pathlib import Path
 
-import celeriac.redis
 import redis
+from celeriac import each
 from celery import Celery, chord
 
 app = Celery("proj")
@@ -50,7 +50,7 @@ if os.environ.get("FEATURES"):
 
     @app.task(bind=True, resumable=True)
     def resumable(self):
-        for item in celeriac.each("items", range(3)):
+        for item in each("items", range(3)):
             if item == 2 and not self.request.retries:
                 raise self.retry(countdown=0)
             note("items", item)
