@@ -51,7 +51,9 @@ class Workers(Case):
         self.assertEqual(sorted(value_of(chord([task("extend")], task("same")))), [1, 2])
         inner = chord([task("same", 1), task("same", 2)], group(task("same"), task("same")))
         self.assertEqual(value_of(chord([inner, task("same", 3)], task("same"))), [[[1, 2], [1, 2]], 3])
-        self.assertRaisesRegex(ChordError, "KeyError", value_of, chord([task("fail"), task("same", 1)], task("same")))
+        # By its id: the handle of the chord raises the part's own error, if it sees that first.
+        failed = app.AsyncResult(chord([task("fail"), task("same", 1)], task("same")).delay().id)
+        self.assertRaisesRegex(ChordError, "KeyError", failed.get, DEADLINE)
         self.assertEqual(value_of(task("count")), "second")
         self.assertEqual(self.notes(), ["first"])
 
