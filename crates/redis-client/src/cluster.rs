@@ -103,7 +103,12 @@ impl Cluster {
         let none = |reason| RedisError::from((ErrorKind::ClusterConnectionNotFound, "no master", reason));
         let asked = Server::at(host, port, access);
         let mut node = asked.connect(timeout).await?;
-        let slot: i64 = cmd("CLUSTER").arg("KEYSLOT").arg(&self.key).query_async(&mut *node).await?;
+        let slot: i64 = match cmd("CLUSTER").arg("KEYSLOT").arg(&self.key).query_async(&mut *node).await {
+            Err(error) if error.to_string().contains("cluster support disabled") => {
+                return Err(none("it is no cluster, so use the scheme redis:// or rediss://".to_owned()));
+            }
+            slot => slot?,
+        };
         let slots: Value = cmd("CLUSTER").arg("SLOTS").query_async(&mut *node).await?;
         let named = nodes_for(slots, slot, host);
         let (host, port) =

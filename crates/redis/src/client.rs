@@ -43,6 +43,8 @@ pub(crate) struct RedisClient {
     logged: Arc<Logged>,
     /// A call has ended with [`Error::Lost`]. The socket may still be open, as to a server that has become a replica.
     is_lost: AtomicBool,
+    /// The node has given the slot to another with all its keys. After a failover, the last writes may be missing.
+    pub has_moved: AtomicBool,
     /// When a call has last timed out.
     timed_out: Mutex<Option<Instant>>,
 }
@@ -67,6 +69,7 @@ impl RedisClient {
             tracking_refusal: OnceCell::new(),
             logged: endpoint.logged.clone(),
             is_lost: AtomicBool::new(false),
+            has_moved: AtomicBool::new(false),
             timed_out: Mutex::default(),
         };
         // A server that still loads its data refuses this.
@@ -106,6 +109,7 @@ impl RedisClient {
             tracking_refusal: OnceCell::new(),
             logged: self.logged.clone(),
             is_lost: AtomicBool::new(false),
+            has_moved: AtomicBool::new(false),
             timed_out: Mutex::default(),
         })
     }
@@ -227,6 +231,10 @@ impl RedisClient {
         match self.send_once(command).await {
             // Boxed, so that the future of every call stays small.
             Err(error) if is_moving(&error) => Box::pin(self.send_after_move(command)).await,
+            Err(error) if error.code() == Some("MOVED") => {
+                Box::pin(self.check_for_move()).await;
+                Err(error)
+            }
             answer => answer,
         }
     }

@@ -72,6 +72,8 @@ pub(crate) struct LostSession {
     /// Whether the connection has only timed out. Celery would have kept waiting and then acknowledged its failed
     /// tasks, so these are not requeued.
     pub was_silent: bool,
+    /// Whether a cluster has moved the keys to another node. Nothing is missing there, although its mark differs.
+    pub has_moved: bool,
     pub question: Arc<Mutex<Option<LeaseQuestion>>>,
     /// The name of the connection that has taken over its leases.
     pub carrier: Option<String>,

@@ -178,6 +178,7 @@ impl Leases for RedisSession {
             epoch: self.connection.epoch.clone(),
             display_url: self.connection.client.display_url.clone(),
             was_silent: self.connection.was_silent.load(Ordering::Relaxed),
+            has_moved: self.connection.client.has_moved.load(Ordering::Relaxed),
             question: Arc::new(Mutex::new(question)),
             carrier: None,
             carried: None,

@@ -55,6 +55,24 @@ fn the_replica_of_the_only_node_in_the_url_takes_over(end: impl FnOnce(&Redis)) 
     assert!(printed.ends_with(" {105}"), "{printed}");
 }
 
+/// Two tasks run before the `change`, and the others are prefetched. They end when it releases `go`.
+fn repeats_no_task(change: impl FnOnce(&RedisCluster, &Project, &Process)) {
+    let cluster = RedisCluster::start();
+    let project = on(cluster.other());
+    project.in_app("for n in range(4): late.delay(f'late {n}'), early.delay(f'early {n}')");
+    let worker = project.worker(Program::Celeriac, &["-P", "threads", "-c", "2", "--without-mingle"]);
+    project.wait_for_notes("starts", 2);
+    change(&cluster, &project, &worker);
+    project.wait_for_notes("ends", 8);
+    worker.wait_for_line("Connection to broker lost", DEADLINE);
+    let has_leases = || cluster.owner().cli(&["HVALS", "{celeriac}unacked"]).contains("argsrepr");
+    eventually(DEADLINE, "the end of the leases", || (!has_leases()).then_some(()));
+    // A repeat would be ahead of this task.
+    project.in_app("tax.delay(1).get(timeout=100)");
+    stop(&worker);
+    assert_eq!(project.notes("starts").len(), 8, "{:?}\n{}", project.notes("starts"), worker.log());
+}
+
 /// Waits until the monitor has a task that has succeeded.
 fn see_in_monitor(project: &Project, send: &str) {
     let monitor =
@@ -89,6 +107,30 @@ mod ci {
     #[test]
     fn a_moving_slot_refuses_no_send() {
         super::a_moving_slot_refuses_no_send(Program::Celeriac);
+    }
+
+    #[test]
+    fn tasks_that_end_while_the_slot_moves_run_once() {
+        repeats_no_task(|cluster, project, _| {
+            std::thread::scope(|scope| {
+                let from = cluster.owner();
+                scope.spawn(|| cluster.move_keys(Duration::from_secs(4)));
+                let has_begun = || from.cli(&["CLUSTER", "NODES"]).contains("->-");
+                eventually(DEADLINE, "the move", || has_begun().then_some(()));
+                project.release("go");
+            });
+        });
+    }
+
+    /// The worker is frozen, so that it sees only the end of the move.
+    #[test]
+    fn tasks_that_outlast_a_quick_move_run_once() {
+        repeats_no_task(|cluster, project, worker| {
+            worker.signal(Signal::STOP);
+            cluster.move_keys(Duration::ZERO);
+            project.release("go");
+            worker.signal(Signal::CONT);
+        });
     }
 
     #[test]
@@ -142,6 +184,14 @@ mod ci {
         );
         let check = project.run(Program::Celeriac, &["-A", "proj", "check"]);
         assert!(check.code == Some(1) && check.stdout.matches("rediscluster://").count() == 2, "{check:?}");
+    }
+
+    #[test]
+    fn the_url_of_a_cluster_gets_the_remedy() {
+        let server = Redis::start();
+        let project = on(&server);
+        let worker = Process::start(&project.line(Program::Celeriac, "worker -c 1"));
+        worker.wait_for_line("it is no cluster, so use the scheme redis://", DEADLINE);
     }
 }
 

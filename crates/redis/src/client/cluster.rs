@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use celeriac_broker::backoff::Backoff;
 use celeriac_redis_client::{is_lost, is_moving, remedy_for_cluster};
-use redis::{Cmd, RedisError, RedisResult, Value, cmd};
+use redis::{Cmd, InfoDict, RedisError, RedisResult, Value, cmd};
 use tokio::time::{Instant, sleep};
 
 use super::RedisClient;
@@ -26,9 +26,21 @@ impl RedisClient {
             sleep(pauses.pause()).await;
             match self.send_once(command).await {
                 Err(error) if is_moving(&error) && Instant::now() < end => {}
-                answer => return answer,
+                answer => {
+                    let has_moved = answer.as_ref().is_err_and(|error| error.code() == Some("MOVED"));
+                    self.has_moved.fetch_or(has_moved, Relaxed);
+                    return answer;
+                }
             }
         }
+    }
+
+    /// Finds out what a sudden `MOVED` means. A failover takes all slots from a master, and makes it a replica.
+    pub(super) async fn check_for_move(&self) {
+        let info = self.send_once(cmd("INFO").arg("replication")).await.ok();
+        let role =
+            info.and_then(|info| redis::from_redis_value::<InfoDict>(info).ok()?.get::<String>("role"));
+        self.has_moved.fetch_or(role.as_deref() == Some("master"), Relaxed);
     }
 
     /// Whether the server knows `PSUBSCRIBE`; a serverless one does not. Without a pattern, the command has no effect

@@ -89,6 +89,10 @@ fn adopt(connection: &ConnectionState) -> Vec<LostSession> {
     {
         session.prefixes.push(format!("{owner}.{}.", connection.sessions.next_id()));
         (session.carrier, session.carried) = (Some(owner.clone()), None);
+        if std::mem::take(&mut session.has_moved) {
+            // To the tasks, a move is a pause of one server.
+            (session.mark, session.was_silent) = (connection.mark.clone(), true);
+        }
     }
     sessions.iter().filter(|session| session.carrier.as_ref() == Some(owner)).cloned().collect()
 }

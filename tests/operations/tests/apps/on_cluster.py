@@ -40,6 +40,18 @@ def total(prices):
     return sum(prices)
 
 
+def held(name):
+    if name == "late 0":
+        tax.delay(0)  # a failover could lose this message, and the task would run again for it
+    note("starts", name)
+    while not os.path.exists("go"):
+        time.sleep(0.01)
+    note("ends", name)
+
+
+early, late = app.task(name="early")(held), app.task(name="late", acks_late=True)(held)
+
+
 if os.environ.get("FEATURES"):
 
     @app.task(concurrency_limit=1, acks_late=True)
