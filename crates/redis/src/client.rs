@@ -20,7 +20,7 @@ use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, 
 use tokio::sync::{OnceCell, mpsc};
 use tokio::time::Instant;
 
-use self::connect::{Socket, connect};
+use self::connect::{Socket, connect, refusal};
 use crate::endpoint::{Endpoint, Logged};
 use crate::error::{denial, error, is_denied};
 use crate::keys::Keys;
@@ -55,7 +55,7 @@ impl RedisClient {
         endpoint: &Endpoint,
     ) -> Result<(Self, mpsc::UnboundedReceiver<PushInfo>), Error> {
         let display_url = endpoint.target.display_url();
-        let refused = |error: RedisError| cluster::refusal(endpoint, &error);
+        let refused = |error: RedisError| refusal(endpoint, &error);
         let (sender, pushes) = mpsc::unbounded_channel();
         let Socket { server, connection, has_pushes } = connect(endpoint, sender).await.map_err(refused)?;
         let mut client = RedisClient {

@@ -3,15 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use celeriac_broker::Error;
 use celeriac_broker::backoff::Backoff;
 use celeriac_redis_client::{is_lost, is_moving, remedy_for_cluster};
-use redis::{Cmd, InfoDict, RedisError, RedisResult, Value, cmd};
+use redis::{Cmd, InfoDict, RedisResult, Value, cmd};
 use tokio::time::{Instant, sleep};
 
 use super::RedisClient;
-use crate::endpoint::Endpoint;
-use crate::error::connect_error;
 
 /// How long a command waits for a slot that moves. The connection then counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -59,17 +56,5 @@ impl RedisClient {
             Err(error) if remedy_for_cluster(&error).is_some() => Err(error),
             _ => Ok(()),
         }
-    }
-}
-
-/// The error of a connection that could not be opened. It names the remedy if a URL of one server has led to a cluster.
-pub(super) fn refusal(endpoint: &Endpoint, error: &RedisError) -> Error {
-    let broker = endpoint.target.display_url();
-    match remedy_for_cluster(error).filter(|_| !endpoint.target.is_cluster()) {
-        None => connect_error(broker, error),
-        Some(reason) if error.code() == Some("MOVED") && endpoint.retries_moved.load(Relaxed) => {
-            Error::Connect { broker: broker.to_owned(), reason }
-        }
-        Some(reason) => Error::AccessRefused { broker: broker.to_owned(), reason },
     }
 }

@@ -3,11 +3,17 @@
 //! With RESP3 one socket is enough. A server without it (before Redis 6, or behind a proxy) sends messages of fan-out
 //! exchanges over a second socket, and does not notify of changed lists, so these are polled.
 
-use celeriac_redis_client::{Connection, HealthCheck, Server, is_misplaced, is_token_refused};
+use std::sync::atomic::Ordering::Relaxed;
+
+use celeriac_broker::Error;
+use celeriac_redis_client::{
+    Connection, HealthCheck, Server, is_misplaced, is_token_refused, remedy_for_cluster,
+};
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
 use crate::endpoint::Endpoint;
+use crate::error::connect_error;
 
 /// An open socket.
 pub(super) struct Socket {
@@ -57,4 +63,16 @@ pub(super) async fn connect(
 /// Whether the right server was reached, and has refused the handshake.
 fn is_answer(error: &RedisError) -> bool {
     is_token_refused(error) || !(error.is_io_error() || error.is_timeout() || is_misplaced(error))
+}
+
+/// The error of a connection that could not be opened. It names the remedy if a URL of one server has led to a cluster.
+pub(super) fn refusal(endpoint: &Endpoint, error: &RedisError) -> Error {
+    let broker = endpoint.target.display_url();
+    match remedy_for_cluster(error).filter(|_| !endpoint.target.is_cluster()) {
+        None => connect_error(broker, error),
+        Some(reason) if error.code() == Some("MOVED") && endpoint.retries_moved.load(Relaxed) => {
+            Error::Connect { broker: broker.to_owned(), reason }
+        }
+        Some(reason) => Error::AccessRefused { broker: broker.to_owned(), reason },
+    }
 }
