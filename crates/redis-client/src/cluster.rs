@@ -2,16 +2,15 @@
 //!
 //! `python/celeriac/redis` does the same for Python's connections.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
 use redis::{ErrorKind, RedisError, RedisResult, Value, cmd};
 
 use crate::access::Access;
-use crate::discovery::{Host, ask_hosts, at};
+use crate::discovery::{Discovery, Host, ask_hosts, at};
 use crate::failure::is_moving;
-use crate::replaced::Question;
 use crate::server::{Address, Server};
 
 /// What precedes every key unless `global_keyprefix` or `hash_tag` is set.
@@ -50,29 +49,7 @@ pub(crate) fn prefix(hash_tag: &str, given: &str) -> Result<String, String> {
     }
 }
 
-impl Cluster {
-    pub(crate) fn new(given: Vec<Host>, key: String) -> Self {
-        Cluster { given, named: Mutex::default(), key }
-    }
-
-    /// Finds the node that has the keys. While it is silent, its connections ask the others, and end if it is replaced.
-    pub(crate) async fn watched_master(
-        self: Arc<Self>,
-        access: &Access,
-        timeout: Duration,
-    ) -> RedisResult<Server> {
-        let master = self.master_besides(None, access, timeout).await?;
-        let known = master.clone();
-        let question = Question(Arc::new(move |timeout| {
-            let (cluster, known) = (self.clone(), known.clone());
-            Box::pin(
-                async move { cluster.master_besides(Some(&known), &known.access, timeout).await.is_ok() },
-            )
-        }));
-        Ok(Server { watch: Some(question), ..master })
-    }
-
-    /// `known` is a master that has fallen silent. It is skipped, so success means that another node has replaced it.
+impl Discovery for Cluster {
     async fn master_besides(
         &self,
         known: Option<&Server>,
@@ -91,6 +68,12 @@ impl Cluster {
         let failure =
             (ErrorKind::ClusterConnectionNotFound, "no cluster node knows the master for the key prefix");
         ask_hosts(&nodes, AT_ONCE, failure, |host, port| self.ask((host, port), known, access, timeout)).await
+    }
+}
+
+impl Cluster {
+    pub(crate) fn new(given: Vec<Host>, key: String) -> Self {
+        Cluster { given, named: Mutex::default(), key }
     }
 
     async fn ask(

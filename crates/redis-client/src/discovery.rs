@@ -1,12 +1,44 @@
 //! Asks several sentinels or cluster nodes which server has the keys.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use redis::{ErrorKind, RedisError, RedisResult};
 
+use crate::access::Access;
 use crate::failure::is_refused;
+use crate::replaced::Question;
+use crate::server::Server;
 
 pub(crate) type Host = (String, u16);
+
+/// Sentinels, or the nodes of a cluster: hosts that know which server has the keys.
+pub(crate) trait Discovery: Send + Sync + 'static {
+    /// `known` is a master that has fallen silent. It is skipped, so success means that another server has replaced it.
+    fn master_besides(
+        &self,
+        known: Option<&Server>,
+        access: &Access,
+        timeout: Duration,
+    ) -> impl Future<Output = RedisResult<Server>> + Send;
+}
+
+/// Finds the master. While it is silent, its connections ask the hosts again, and end if it has been replaced.
+pub(crate) async fn watched_master(
+    hosts: Arc<impl Discovery>,
+    access: &Access,
+    timeout: Duration,
+) -> RedisResult<Server> {
+    let master = hosts.master_besides(None, access, timeout).await?;
+    let known = master.clone();
+    let question = Question(Arc::new(move |timeout| {
+        let (hosts, known) = (hosts.clone(), known.clone());
+        Box::pin(async move { hosts.master_besides(Some(&known), &known.access, timeout).await.is_ok() })
+    }));
+    Ok(Server { watch: Some(question), ..master })
+}
 
 /// Asks the hosts, so many at once, and takes the first success. Otherwise the error lists what each has answered.
 /// It counts as a refusal only when every host refused: one that is unreachable for the moment may accept the password later.

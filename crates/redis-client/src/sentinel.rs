@@ -2,16 +2,14 @@
 //! `SentinelBackend`; redis-py's `Sentinel.discover_master`).
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::url::UrlError;
 use redis::{ErrorKind, RedisConnectionInfo, RedisError, RedisResult, Value, cmd};
 
 use crate::access::Access;
-use crate::discovery::{ask_hosts, at};
+use crate::discovery::{Discovery, ask_hosts, at};
 use crate::failure::is_refused;
-use crate::replaced::Question;
 use crate::server::Server;
 use crate::tls::{self, Tls};
 use crate::urls::Urls;
@@ -23,6 +21,20 @@ pub(crate) struct Sentinels {
     own: Access,
     master_name: String,
     min_other_sentinels: usize,
+}
+
+impl Discovery for Sentinels {
+    /// The first server that a sentinel names as master and that confirms this role.
+    async fn master_besides(
+        &self,
+        known: Option<&Server>,
+        access: &Access,
+        timeout: Duration,
+    ) -> RedisResult<Server> {
+        let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
+        let ask = |host, port| self.ask((host, port), known, access, timeout);
+        ask_hosts(&self.hosts, self.hosts.len(), failure, ask).await
+    }
 }
 
 impl Sentinels {
@@ -56,36 +68,6 @@ impl Sentinels {
             master_name,
             min_other_sentinels,
         })
-    }
-
-    /// The first server that a sentinel names as master and that confirms this role. `known` is a master that has
-    /// fallen silent: it is skipped, so success means that another server has replaced it.
-    async fn master_besides(
-        &self,
-        known: Option<&Server>,
-        access: &Access,
-        timeout: Duration,
-    ) -> RedisResult<Server> {
-        let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
-        let ask = |host, port| self.ask((host, port), known, access, timeout);
-        ask_hosts(&self.hosts, self.hosts.len(), failure, ask).await
-    }
-
-    /// Finds the master. While it is silent, its connections ask the sentinels again, and end if it has been replaced.
-    pub(crate) async fn watched_master(
-        self: Arc<Self>,
-        access: &Access,
-        timeout: Duration,
-    ) -> RedisResult<Server> {
-        let master = self.master_besides(None, access, timeout).await?;
-        let known = master.clone();
-        let question = Question(Arc::new(move |timeout| {
-            let (sentinels, known) = (self.clone(), known.clone());
-            Box::pin(
-                async move { sentinels.master_besides(Some(&known), &known.access, timeout).await.is_ok() },
-            )
-        }));
-        Ok(Server { watch: Some(question), ..master })
     }
 
     /// Asks one sentinel for the master, and checks that server's role. Fails if it is the `known` one.

@@ -12,6 +12,7 @@ use crate::access::Access;
 use crate::cluster::{self, Cluster};
 use crate::credentials::{Credentials, Provider};
 use crate::dialect::Dialect;
+use crate::discovery::watched_master;
 use crate::failure::is_refused;
 use crate::sentinel::Sentinels;
 use crate::server::{Address, Server};
@@ -157,7 +158,8 @@ impl Target {
         &self.display
     }
 
-    /// The server that has the keys now. Sentinels or cluster nodes are asked; each connection and each answer may take as long as `timeout`.
+    /// The server that has the keys now. Sentinels or cluster nodes are asked; each connection and each answer may
+    /// take as long as `timeout`.
     ///
     /// # Errors
     /// When none of them knows the server, with the answer of each.
@@ -167,8 +169,8 @@ impl Target {
             Place::Server(address) => {
                 Ok(Server { address: address.clone(), access: self.access.clone(), watch: None })
             }
-            Place::Sentinel(sentinels) => sentinels.clone().watched_master(&self.access, timeout).await,
-            Place::Cluster(cluster) => cluster.clone().watched_master(&self.access, timeout).await,
+            Place::Sentinel(sentinels) => watched_master(sentinels.clone(), &self.access, timeout).await,
+            Place::Cluster(cluster) => watched_master(cluster.clone(), &self.access, timeout).await,
         }
     }
 
