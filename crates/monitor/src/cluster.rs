@@ -94,6 +94,14 @@ impl Cluster {
         consumers
     }
 
+    /// Whether a worker's uptime shows that. The margin allows for the delay of its answer.
+    pub(crate) fn has_started_after(&self, name: &str, time: f64) -> bool {
+        self.workers
+            .get(name)
+            .and_then(|worker| worker.started)
+            .is_some_and(|started| started - MARGIN > time)
+    }
+
     /// Heartbeats per second.
     pub(crate) fn heartbeat_rate(&self) -> Option<f64> {
         let ((start, before), (end, after)) = (self.samples.front()?, self.samples.back()?);

@@ -177,6 +177,11 @@ fn buttons_and_commands_set_and_lift_the_same_pause() {
 }
 
 #[test]
+fn a_resume_leaves_a_new_process_with_an_old_name_alone() {
+    check_shared(&on_redis(), "deploy_during_pause", "");
+}
+
+#[test]
 fn routes_tell_the_stages_of_an_app_apart() {
     check_shared(&on_redis(), "stages_that_differ_in_routes", KEEP);
 }

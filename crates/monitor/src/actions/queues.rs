@@ -140,6 +140,7 @@ async fn forget_pause(monitor: &Monitor, queue: &str) -> Result<(), Error> {
 
 /// Tells the online workers that have not resumed a queue yet, and returns them.
 async fn consume_again(monitor: &Monitor, queue: &str) -> Result<Vec<String>, Error> {
+    forget_restarted(monitor, queue).await?;
     let lagging = monitor.live().lagging(queue);
     if !lagging.is_empty() && !monitor.options.read_only {
         // A worker of celeriac that has missed `resume_queue` would ignore `add_consumer`.
@@ -160,6 +161,23 @@ async fn consume_again(monitor: &Monitor, queue: &str) -> Result<Vec<String>, Er
     Ok(lagging)
 }
 
+/// A process that has taken the name of a stopped worker has its own queues, and must not get this one.
+async fn forget_restarted(monitor: &Monitor, queue: &str) -> Result<(), Error> {
+    let lagging = monitor.live().lagging(queue);
+    if lagging.is_empty() {
+        return Ok(());
+    }
+    monitor.inspect(&lagging, "stats").await?;
+    let name = queue.to_owned();
+    let mut stops = monitor.history.read(move |db| timeline::stops(db, &name)).await?;
+    let mut live = monitor.live();
+    stops.retain(|name, at| live.cluster.has_started_after(name, *at));
+    if let Some(workers) = live.unresumed.get_mut(queue) {
+        workers.retain(|name| !stops.contains_key(name));
+    }
+    Ok(())
+}
+
 async fn note_unresumed(monitor: &Monitor, queue: &str, workers: BTreeSet<String>) -> Result<(), Error> {
     let (name, stored) = (queue.to_owned(), workers.clone());
     monitor.history.write(move |writer| timeline::resume(&writer.db, &name, &stored)).await?;
@@ -173,7 +191,7 @@ async fn note_unresumed(monitor: &Monitor, queue: &str, workers: BTreeSet<String
 /// Records that a queue is paused, and which workers have to consume it again afterwards.
 async fn remember(monitor: &Monitor, queue: &str, workers: Vec<String>) -> Result<(), Error> {
     let (name, stored) = (queue.to_owned(), workers.clone());
-    monitor.history.write(move |writer| timeline::pause(&writer.db, &name, &stored)).await?;
+    monitor.history.write(move |writer| timeline::pause(&writer.db, &name, &stored, now())).await?;
     let mut live = monitor.live();
     let unresumed = live.unresumed.remove(queue).unwrap_or_default();
     live.paused.entry(queue.to_owned()).or_default().extend(workers.into_iter().chain(unresumed));

@@ -94,12 +94,12 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
         (age > RETRY && needs_answer) || (age > SHOWN_AGE && is_shown) || (age > AGE && asks_all)
     });
     if !due.names.is_empty() {
-        // `describe` asks two questions, and two more for each queue that a worker has not resumed.
+        // `describe` asks two questions, and three more for each queue that a worker has not resumed.
         let unresumed = {
             let live = monitor.live();
             live.unresumed.keys().filter(|queue| !live.lagging(queue).is_empty()).count()
         };
-        monitor.turn(u8::try_from(2 + 2 * unresumed).unwrap_or(u8::MAX), due.destination().len()).await;
+        monitor.turn(u8::try_from(2 + 3 * unresumed).unwrap_or(u8::MAX), due.destination().len()).await;
     }
     describe(monitor, due).await
 }

@@ -10,7 +10,7 @@
 //! | `minute`, `timing`, `backlog` | period: totals, durations by task name and queue, and the depth of a queue |
 //! | `gap` | time in which the monitor may have missed events |
 //! | `change`, `description` | join, leave or loss of a worker; worker, with its software and queues |
-//! | `paused` | paused queue and worker that has consumed it |
+//! | `paused`, `stopped` | paused queue and worker that has consumed it; the time at which it was told to stop |
 //! | `monitor` | file. `complete_until` is the last time at which the monitor had all events. |
 
 use std::path::Path;
@@ -77,6 +77,7 @@ CREATE TABLE IF NOT EXISTS log (
     position INTEGER PRIMARY KEY, id TEXT NOT NULL, began INTEGER NOT NULL, worker TEXT NOT NULL, json TEXT NOT NULL
 );
 CREATE INDEX IF NOT EXISTS log_task ON log (id);
+CREATE TABLE IF NOT EXISTS stopped (queue TEXT NOT NULL, worker TEXT NOT NULL, at REAL NOT NULL, PRIMARY KEY (queue, worker));
 ";
 
 /// A later addition, which is filled from the tasks that the file has.

@@ -173,16 +173,30 @@ pub(crate) fn paused(db: &Connection) -> Result<(Paused, Paused)> {
 }
 
 /// Stores a pause with the workers to resume later. The row with an empty name is the pause itself.
-pub(crate) fn pause(db: &Connection, queue: &str, workers: &[String]) -> Result<()> {
+pub(crate) fn pause(db: &Connection, queue: &str, workers: &[String], now: f64) -> Result<()> {
+    let mut insert = db.prepare("INSERT OR REPLACE INTO stopped VALUES (?1, ?2, ?3)")?;
+    workers.iter().try_for_each(|worker| insert.execute(params![queue, worker, now]).map(drop))?;
     let mut insert = db.prepare("INSERT OR IGNORE INTO paused VALUES (?1, ?2)")?;
     let mut workers = workers.iter().map(String::as_str).chain([""]);
     workers.try_for_each(|worker| insert.execute([queue, worker]).map(drop))
 }
 
+/// When each worker was last told to stop consuming a queue.
+pub(crate) fn stops(db: &Connection, queue: &str) -> Result<BTreeMap<String, f64>> {
+    let mut select = db.prepare_cached("SELECT worker, at FROM stopped WHERE queue = ?1")?;
+    select.query_map([queue], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
+}
+
 /// Deletes a pause, but keeps the rows of the workers that have not resumed.
 pub(crate) fn resume(db: &Connection, queue: &str, unresumed: &BTreeSet<String>) -> Result<()> {
-    let sql = "DELETE FROM paused WHERE queue = ?1 AND worker NOT IN (SELECT value FROM json_each(?2))";
-    db.execute(sql, [queue, &serde_json::to_string(unresumed).unwrap_or_default()]).map(drop)
+    let names = serde_json::to_string(unresumed).unwrap_or_default();
+    for table in ["paused", "stopped"] {
+        let sql = format!(
+            "DELETE FROM {table} WHERE queue = ?1 AND worker NOT IN (SELECT value FROM json_each(?2))"
+        );
+        db.execute(&sql, [queue, &names])?;
+    }
+    Ok(())
 }
 
 /// Deletes old rows, also from `backlog`, which has the depths of the queues.

@@ -154,6 +154,27 @@ def pauses_of_buttons_and_commands():
     assert consumers() == ["ours@h", "theirs@h"]
 
 
+def deploy_during_pause():
+    def queues():
+        answers = app.control.inspect(timeout=60, limit=3).active_queues()
+        return {name: [queue["name"] for queue in own] for name, own in answers.items()}
+
+    programs = {"ours@h": CELERIAC, "theirs@h": CELERY}
+    old = [worker(name, "-c", "1", program=program) for name, program in programs.items()]
+    worker("stays@h", "-c", "1", program=CELERY)
+    monitor = Monitor()
+    until(lambda: len(monitor.api("workers?status=1")) == 3)
+    assert "Paused celery on 3 workers" in monitor.act("pause", target="celery")
+    for process in (*old, monitor):
+        process.kill()
+    time.sleep(4)  # an uptime counts with a margin of 3 s, and is rounded
+    for name, program in programs.items():
+        worker(name, "-c", "1", "-Q", "other", program=program)
+    monitor = Monitor()
+    assert "Resumed celery on 1 worker. Restart" in monitor.act("resume", target="celery")
+    assert queues() == {"ours@h": ["other"], "theirs@h": ["other"], "stays@h": ["celery"]}
+
+
 def stages_that_differ_in_routes():
     """Both have the same name and default queue, which their other tasks use."""
     staging, production = (
