@@ -158,6 +158,12 @@ fn a_bad_address_gets_a_page() {
 
 #[test]
 #[ignore = "needs Chromium and axe-core: cargo xtask browser"]
+fn the_page_of_a_waiting_task_follows_it() {
+    run(&on_redis(), &["states.py", "task_that_waits_in_a_worker"], "", &[]);
+}
+
+#[test]
+#[ignore = "needs Chromium and axe-core: cargo xtask browser"]
 fn each_attempt_shows_its_lines_also_while_it_runs() {
     on_each_broker("log_of_each_attempt", LOGS);
 }

@@ -329,6 +329,18 @@ def bad_address():
     audit("bad-request")
 
 
+def task_that_waits_in_a_worker():
+    worker("a@h", events=False)
+    for _ in range(2):
+        hold.delay("done")
+    task = add.delay(1, 2)
+    until(lambda: "This task has not started" in monitor.page(f"task/{task.id}"))
+    go(f"task/{task.id}")
+    expect(page.locator("h1")).to_have_text("This task has not started")
+    Path("done").touch()
+    expect(page.locator("h1 .state")).to_have_text("succeeded")
+
+
 def log_of_each_attempt():
     online(worker("a@h"))
     task = app.send_task("talk.thrice")
