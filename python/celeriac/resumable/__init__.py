@@ -1,6 +1,7 @@
 """Tasks that continue from their last checkpoint. `crates/worker/src/task/resume.rs` has the same for tasks in Rust.
 
-The pure Python wheel has this package too, so of celeriac it imports only `compat`.
+The pure Python wheel has this package too, so of celeriac it imports only `compat` and `task_logs`, which is
+empty there.
 
 | module | job |
 |---|---|
