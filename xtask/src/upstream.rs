@@ -145,6 +145,12 @@ fn source(python: &Path) -> Result<PathBuf> {
             }
         }
     }
+    // Two tests clear their flag after they have sent the task that sets it, so a quick worker fails them.
+    for task in ["non_replaced_task", "replaced_task"] {
+        let (send, clear) = (format!("res = {task}.delay()"), "assertion_result = False");
+        let (old, new) = (format!("{send}\n        {clear}"), format!("{clear}\n        {send}"));
+        patch(&tests.join("test_tasks.py"), &old, &new)?;
+    }
     // Its failure is expected wherever chords are counted.
     let expects_failure = "xfail(TEST_BACKEND.startswith(";
     let [old, new] =
