@@ -1,4 +1,4 @@
-//! The steps of `verify`. The plain form has 90 minutes on two cores, so beyond the build of `.ci/run` it compiles only
+//! The steps of `verify`. The plain form has two hours on two cores, so beyond the build of `.ci/run` it compiles only
 //! the fuzz targets, the neighbours and the Rust tutorial.
 
 /// Tasks of `cargo xtask` that have one outcome and one log.
