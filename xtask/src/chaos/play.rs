@@ -28,6 +28,8 @@ use super::plan::{Deployment, Kept, Program, RETRY_AFTER, Step, TIME_LIMIT, Targ
 const STEP_QUIET: f64 = 10.0;
 /// The seconds after the last task in which its worker stores and acknowledges.
 const LINGER: f64 = 2.0;
+/// The seconds for which a repeated part of a chord may wait for the claim of a dead worker (`guards/chords.py`).
+const CLAIM: f64 = 30.0;
 /// The seconds after the last SIGTERM until SIGKILL.
 const GRACE: f64 = 40.0;
 
@@ -69,6 +71,8 @@ fn run(site: &Site) -> Result<()> {
     wait(site, RECONNECT + deployment.demands.idle + deployment.demands.patience, 0.5, is_over)?;
     let has_faults = deployment.faults().next().is_some();
     wait(site, if has_faults { RECONNECT + LINGER } else { LINGER }, 0.2, |_| false)?;
+    let claims_end = end_of_claims(deployment, &*site.history()?);
+    sleep((claims_end + LINGER - now()).max(0.0));
     // The last exit has a fixed bound, which is not meant for slow connections.
     site.names.iter().for_each(NameServer::heal);
     thread::scope(|scope| {
@@ -180,6 +184,14 @@ fn wait(site: &Site, quiet: f64, pause: f64, is_enough: impl Fn(&History) -> boo
         drop(history);
         sleep(pause);
     }
+}
+
+/// When the last repeated part has sent its chord's body. A worker that stops before would leave that with the broker.
+fn end_of_claims(deployment: &Deployment, history: &History) -> f64 {
+    let bodies = deployment.calls.iter().filter(|call| call.after.len() > 1);
+    let parts = bodies.flat_map(|body| body.after.clone());
+    let repeats = parts.flat_map(|part| history.runs_of(part).iter().skip(1));
+    repeats.filter(|run| run.end < NEVER).map(|run| run.end + CLAIM).fold(0.0, f64::max)
 }
 
 /// When something has last happened, or is still expected to: the end of a running task, a retry or a countdown.
