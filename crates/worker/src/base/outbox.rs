@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed, Ordering::Se
 use std::time::Duration;
 
 use celeriac_results::Retry;
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -86,13 +87,16 @@ impl Outbox {
     /// The end leaves its slot while any write waits for the result store, which other tasks may not need, or for a
     /// full queue, which consuming empties. While the broker is down, the end stays: more tasks would only add messages
     /// that may be lost.
-    pub(crate) async fn finish(
+    pub(crate) fn finish(
         self: &Arc<Self>,
         size: usize,
         end: impl Future<Output = ()> + Send + 'static,
-    ) -> Finish {
-        let size = share_of_room(size, &end);
-        let mut end = Box::pin(end);
+    ) -> impl Future<Output = Finish> {
+        // An `async fn` would keep room for the unboxed end, and each task would copy those kilobytes.
+        self.finish_boxed(share_of_room(size, &end), Box::pin(end))
+    }
+
+    async fn finish_boxed(self: &Arc<Self>, size: u32, mut end: BoxFuture<'static, ()>) -> Finish {
         let room_to_leave = async {
             let mut waiting = self.writes.waiting.subscribe();
             let may_leave = |waiting: &Waiting| self.writes.holds && waiting.for_store + waiting.for_room > 0;

@@ -32,7 +32,7 @@ const SMALL: usize = 16 << 10;
 const STALL: Duration = Duration::from_millis(100);
 
 /// A task that has left its slot, its result, and the guard that keeps it in the executor's load.
-type Finishing = Box<(Running, Success, Loaded)>;
+type Finishing = Box<(Loaded, Running, Success)>;
 
 pub(super) struct Finisher {
     sender: mpsc::Sender<Finishing>,
@@ -67,7 +67,7 @@ impl Finisher {
         {
             // The result replaces a progress state that still waits for the store.
             running.status().forget_delayed();
-            return place.send(Box::new((running, success, self.load.add())));
+            return place.send(Box::new((self.load.add(), running, success)));
         }
         running.finish(tracer, success).await;
     }
@@ -121,14 +121,14 @@ fn room_after(value: &Value, room: usize) -> Option<usize> {
 }
 
 async fn finish(tracer: &Tracer, progress: &Mutex<Progress>, finishing: Finishing) {
-    let (mut running, success, _counted) = *finishing;
+    // They are dropped in reverse order, so the task stays in the load until its request is gone.
+    let (_counted, mut running, success) = *finishing;
     let span = running.span.clone();
-    let finished = async move {
-        span.around(pin!(collecting(running.collector(), running.finish(tracer, success)))).await
-    };
+    // Pinned, because each future that took it by value would have a copy.
+    let finished = pin!(collecting(running.collector(), running.finish(tracer, success)));
     // The task has left its slot, but is still in the executor's load. So the outbox counts it as `in_slot`, and a
     // shutdown does not mistake it for a task whose code still runs.
-    if AssertUnwindSafe(tracer.outbox.in_slot(finished)).catch_unwind().await.is_err() {
+    if AssertUnwindSafe(tracer.outbox.in_slot(span.around(finished))).catch_unwind().await.is_err() {
         tracing::error!("storing a result panicked");
     }
     let (now, mut progress) = (Instant::now(), lock(progress));
