@@ -37,6 +37,10 @@ async fn a_process_that_has_seen_the_schema_waits_for_all_of_its_restore() {
         ["pre-data", "data", "post-data"].map(|section| dump(&database.url(), &["--section", section]));
     database.sql("SET client_min_messages = error; DROP SCHEMA celeriac CASCADE");
     assert!(soon(connection.closed()).await.is_recoverable());
+    // If a poll has ended the worker, its link for requests may still be open. The first call ends that too.
+    if let Ok(on_old_link) = shared.connect().await {
+        assert!(on_old_link.queue_len("q").await.unwrap_err().is_recoverable());
+    }
     for (section, reason) in sections.iter().zip(["is gone", "lacks tables or keys", "lacks tables or keys"])
     {
         let error = shared.connect().await.err().unwrap();
