@@ -94,7 +94,7 @@ impl Cluster {
         consumers
     }
 
-    /// Whether a worker's uptime shows that. The margin allows for the delay of its answer.
+    /// Whether a worker has started after this time, by its uptime. The margin allows for the delay of its answer.
     pub(crate) fn has_started_after(&self, name: &str, time: f64) -> bool {
         self.workers
             .get(name)

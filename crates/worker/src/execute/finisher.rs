@@ -124,7 +124,7 @@ async fn finish(tracer: &Tracer, progress: &Mutex<Progress>, finishing: Finishin
     // They are dropped in reverse order, so the task stays in the load until its request is gone.
     let (_counted, mut running, success) = *finishing;
     let span = running.span.clone();
-    // Pinned, because each future that took it by value would have a copy.
+    // The future is pinned here, because each async function that took it by value would keep a copy.
     let finished = pin!(collecting(running.collector(), running.finish(tracer, success)));
     // The task has left its slot, but is still in the executor's load. So the outbox counts it as `in_slot`, and a
     // shutdown does not mistake it for a task whose code still runs.
