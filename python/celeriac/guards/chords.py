@@ -5,7 +5,8 @@ different result of one part counts for a part that still runs. And a repeated p
 reads the results after that one has deleted them.
 
 `guard_claims`: in Celery 5.7, the last part sets an expiring key in Redis, the *claim*, while it sends the body. If
-that part is killed and runs again while its claim lasts, nobody sends the body.
+that part is killed and runs again while its claim lasts, nobody sends the body. The guard keeps that count as a write,
+which the messenger repeats until the claim is gone. Other tasks run meanwhile.
 
 `guard_counter`, `guard_django`: a counter reaches its end too early if a worker finishes a part that another has failed
 as lost. With django-celery-results, any part that is delivered twice has that effect, and the body is never called. It
@@ -18,9 +19,7 @@ the messages that RabbitMQ does not confirm. `end.is_repeated` says that this ca
 
 from __future__ import annotations
 
-import math
 import sys
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -35,16 +34,13 @@ from ..compat import installed
 from ..compat.patch import replace_once
 from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
+from ..messenger import writes
 from . import ending
 from .repeats import is_random, mark_body
 
-#: The seconds between two looks at a claim.
-PAUSE = 0.2
-#: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
-#: After so many seconds, a waiting part shortens it.
-SHORTEN_AFTER = 20.0
-#: The seconds that the claim then has left. A worker in Rust renews its own within them.
-SHORTENED_CLAIM = 10
+#: The seconds that a waiting part leaves to a claim. Celery's lasts for all the retries of `task_publish_retry_policy`:
+#: 21 s by default, but hours with many retries. A worker in Rust renews its own in time.
+MAX_CLAIM = 30
 
 counts_once = waits_for_claims = False
 
@@ -73,14 +69,17 @@ def guard_claims(cls: type) -> None:
     """The part that completes a chord claims its body for some seconds, and replaces the claim once it has sent it."""
 
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
-        # Only a redelivered part waits for a claim. The main process, which counts killed parts, must not block.
         is_second_run = waits_for_claims and has_returned(request, result)
         end = ending.current()
         if not (request.id and request.group):
             return None
         claim = self.get_key_for_group(request.group, ".c")
-        if (is_second_run or (end and end.is_repeated)) and wait_for_claim(self.client, claim):
+        if end and (is_second_run or end.is_repeated) and limit_claim(self.client, claim):
             mark_body(request, self.app)
+            arguments = {"request": request, "state": state, "result": result}
+            end.add(writes.Write(writes.PAUSE))
+            end.add(writes.store_call(self, end.name, "on_chord_part_return", arguments))
+            return None
         if end and getattr(_task_stack.top, "acks_late", False):
             request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
         return original(self, request, state, result, *args, **kwargs)
@@ -112,17 +111,13 @@ def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes
     return body
 
 
-def wait_for_claim(client: Any, key: bytes) -> bool:
-    """Waits until the claim is gone or says "done". Returns whether another run had it."""
-    holder, shortens_at = None, math.inf
-    while (claim := client.get(key)) not in (None, b"done", "done"):
-        if claim != holder:
-            holder, shortens_at = claim, time.monotonic() + SHORTEN_AFTER
-        elif time.monotonic() >= shortens_at:
-            client.expire(key, SHORTENED_CLAIM)
-            shortens_at = math.inf  # or several parts would keep it alive
-        ending.unhurried(time.sleep, PAUSE)  # outside of the task's time limits
-    return holder is not None
+def limit_claim(client: Any, key: bytes) -> bool:
+    """Lets another run's claim expire within `MAX_CLAIM`. Returns false if there is none, or if it says "done"."""
+    if client.get(key) in (None, b"done", "done"):
+        return False
+    if client.ttl(key) > MAX_CLAIM:
+        client.expire(key, MAX_CLAIM)
+    return True
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:

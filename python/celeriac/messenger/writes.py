@@ -23,9 +23,10 @@ from .. import wire
 
 #: The kinds of writes (`crates/python/src/host/batch.rs`). `UNSENT` is a message that a shutdown gives up, `FAILURE` is
 #: the state of a failed or revoked task, and `DEFERRED` is the result of a child that has died. A probe only tests
-#: whether the broker takes messages again, and no task starts until a blocking one succeeds.
+#: whether the broker takes messages again, and no task starts until a blocking one succeeds. `PAUSE` only delays the
+#: next write for a moment.
 MESSAGE, UNSENT, STATE, FAILURE, DEFERRED = "message", "unsent", "state", "failure", "deferred"
-PROBE, BLOCKING_PROBE = "probe", "blocking probe"
+PROBE, BLOCKING_PROBE, PAUSE = "probe", "blocking probe", "pause"
 
 
 class Write(NamedTuple):

@@ -34,9 +34,11 @@ pub(super) enum Kind {
     Probe,
     /// A probe for a broker that is full. No task starts until it succeeds.
     BlockingProbe,
+    /// No write, but a delay of the next one. That waits for another worker, so no server counts as down.
+    Pause,
 }
 
-const KINDS: [(Kind, &str); 7] = [
+const KINDS: [(Kind, &str); 8] = [
     (Kind::Message, "message"),
     (Kind::Unsent, "unsent"),
     (Kind::State, "state"),
@@ -44,6 +46,7 @@ const KINDS: [(Kind, &str); 7] = [
     (Kind::Deferred, "deferred"),
     (Kind::Probe, "probe"),
     (Kind::BlockingProbe, "blocking probe"),
+    (Kind::Pause, "pause"),
 ];
 
 impl Batch {
@@ -88,7 +91,7 @@ impl Kind {
         let (what, queue) = match self {
             Kind::Message => ("message", Some("")),
             Kind::Unsent => ("message", None),
-            Kind::State | Kind::Failure | Kind::Deferred => ("result", None),
+            Kind::State | Kind::Failure | Kind::Deferred | Kind::Pause => ("result", None),
             Kind::Probe | Kind::BlockingProbe => ("calls", Some("")),
         };
         celeriac_worker::Write { what, name, id, queue, retries_forever: true }

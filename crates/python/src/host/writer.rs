@@ -27,6 +27,8 @@ use super::stream::split;
 
 /// How long a finished batch waits to be claimed. After that, its task must have been settled before the batch came.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
+/// The length of a [`Kind::Pause`].
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// The exception and the traceback of a write that can never succeed.
 pub(crate) type Failure = (String, String);
@@ -115,7 +117,8 @@ impl Writer {
             return Some(());
         }
         // Starts all needed processes now: that takes a moment, and a result should follow its messages closely.
-        let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
+        let kinds = batch.writes.iter().map(|write| write.kind).filter(|kind| *kind != Kind::Pause);
+        let processes = Vec::from_iter(kinds.filter_map(|kind| self.process_for(kind)));
         let (sender, outcome) = oneshot::channel();
         let has_messages = batch.writes.iter().any(|write| write.kind == Kind::Message);
         self.lock().unclaimed.push((batch.id.clone(), Writes { has_messages, outcome }));
@@ -158,6 +161,11 @@ impl Writer {
         let left = || lock(&writes);
         loop {
             let Some(kind) = left().front().map(|write| write.kind) else { return outcome };
+            if kind == Kind::Pause {
+                left().pop_front();
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             let _process = self.process_for(kind); // keeps the process alive between attempts
             let attempt = |_| async {
                 let Some(write) = left().pop_front() else { return Ok(()) };
@@ -198,9 +206,10 @@ impl Writer {
         match answer.as_ref().ok().and_then(parts) {
             Some(("left", [Value::String(reason), is_full, rest])) => {
                 let rest = Write::read_all(rest).unwrap_or_default();
-                // If what remains is for the other server, this write has succeeded.
-                let waits =
-                    rest.first().is_some_and(|next| next.kind.is_for_store() == write.kind.is_for_store());
+                // If what remains begins with a pause or is for the other server, this write's server has answered.
+                let waits = rest.first().is_some_and(|next| {
+                    next.kind != Kind::Pause && next.kind.is_for_store() == write.kind.is_for_store()
+                });
                 let obstacle = if is_full.is_true() { Obstacle::Full } else { Obstacle::Outage };
                 (rest, if waits { Err(Error::Waits(obstacle, reason.clone())) } else { Ok(()) })
             }

@@ -179,8 +179,16 @@ for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
     }
 
     #[test]
-    fn the_early_return_of_a_part_that_was_killed_before_it_sent_the_body_ends_its_chord() {
-        let (_project, worker) = after_a_kill_at("before_task_publish", false);
+    fn a_part_that_was_killed_before_it_sent_the_body_ends_its_chord_and_stalls_no_task() {
+        let (project, worker) = after_a_kill_at("before_task_publish", false);
+        if project.has_celery_5_7() {
+            // The dead run's claim delays the body, and the worker has only one slot.
+            worker.wait_for_line("succeeded in", DEADLINE);
+            project.send("quick.delay('other')");
+            worker.wait_for_line("s: 'other'", DEADLINE);
+            let log = worker.log();
+            assert!(!log.contains("Task proj.body") && !log.contains("Cannot write"), "{log}");
+        }
         worker.wait_for_line("Task proj.body", DEADLINE);
     }
 }

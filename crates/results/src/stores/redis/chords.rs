@@ -30,7 +30,7 @@ const RENEW_CLAIM: &str = include_str!("lua/renew_claim.lua");
 const SHORTEN_CLAIM: &str = include_str!("lua/shorten_claim.lua");
 
 /// A Python worker's claim lasts for all the retries of `task_publish_retry_policy`, which may be hours, even if that
-/// worker is dead. A part that has waited this long shortens the claim, as `python/celeriac/guards/chords.py` does.
+/// worker is dead. A part that has waited this long shortens the claim.
 const MAX_CLAIM_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Chords {
