@@ -187,10 +187,15 @@ mod ci {
         let rig = runs("asyncio", 4, 1, "celeriac:asyncio");
         let told = rig.client(
             "
+import time
 hard, soft, revoked = nap.apply_async(time_limit=1), nap.apply_async(soft_time_limit=1), nap.delay()
 found = [ended(hard), ended(soft)]
 app.control.revoke(revoked.id, terminate=True)
-print(json.dumps([*found, ended(revoked), ask('active'), len(ask('stats')['pool']['processes'])]))
+found.append(ended(revoked))
+# The revoke is stored at once, and the task stays active until its coroutine has ended.
+until = time.monotonic() + 20
+while ask('active') and time.monotonic() < until: pass
+print(json.dumps([*found, ask('active'), len(ask('stats')['pool']['processes'])]))
 ",
         );
         let names = json!(["TimeLimitExceeded", "SoftTimeLimitExceeded", "TaskRevokedError", [], 1]);
