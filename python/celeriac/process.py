@@ -1,5 +1,6 @@
 """New processes: forked as billiard does it, or with an interpreter of their own."""
 
+import gc
 import importlib
 import os
 import pkgutil
@@ -68,12 +69,19 @@ def forked(process, close):
     for stream in (sys.stdout, sys.stderr):
         stream.flush()
     _forking.add(get_ident())
-    pid = None
+    pid, collects = None, gc.isenabled()
+    # The new process must not collect this one's garbage. A finalizer there would use this one's connections, and under
+    # gevent would resume its greenlets.
+    gc.disable()
     try:
         pid = wire.fork()
     finally:
-        if pid != 0:
+        if pid == 0:
+            gc.freeze()
+        else:
             _forking.discard(get_ident())
+        if collects:
+            gc.enable()
     if pid:
         return pid
     code = 1
