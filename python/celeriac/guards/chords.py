@@ -5,8 +5,8 @@ different result of one part counts for a part that still runs. And a repeated p
 reads the results after that one has deleted them.
 
 `guard_claims`: in Celery 5.7, the last part sets an expiring key in Redis, the *claim*, while it sends the body. If
-that part is killed and runs again while its claim lasts, nobody sends the body. The guard keeps that count as a write,
-which the messenger repeats until the claim is gone. Other tasks run meanwhile.
+that part is killed and runs again while its claim lasts, nobody sends the body. The guard has the messenger count the
+part again until the claim is gone. Other tasks run meanwhile.
 
 `guard_counter`, `guard_django`: a counter reaches its end too early if a worker finishes a part that another has failed
 as lost. With django-celery-results, any part that is delivered twice has that effect, and the body is never called. It
@@ -19,7 +19,9 @@ the messages that RabbitMQ does not confirm. `end.is_repeated` says that this ca
 
 from __future__ import annotations
 
+import math
 import sys
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -38,9 +40,11 @@ from ..messenger import writes
 from . import ending
 from .repeats import is_random, mark_body
 
-#: The seconds that a waiting part leaves to a claim. Celery's lasts for all the retries of `task_publish_retry_policy`:
-#: 21 s by default, but hours with many retries. A worker in Rust renews its own in time.
-MAX_CLAIM = 30
+#: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
+#: After so many seconds, a waiting part shortens it.
+SHORTEN_AFTER = 20.0
+#: The seconds that the claim then has left. A worker in Rust renews its own within them.
+SHORTENED_CLAIM = 10
 
 counts_once = waits_for_claims = False
 
@@ -74,11 +78,8 @@ def guard_claims(cls: type) -> None:
         if not (request.id and request.group):
             return None
         claim = self.get_key_for_group(request.group, ".c")
-        if end and (is_second_run or end.is_repeated) and limit_claim(self.client, claim):
-            mark_body(request, self.app)
-            arguments = {"request": request, "state": state, "result": result}
-            end.add(writes.Write(writes.PAUSE))
-            end.add(writes.store_call(self, end.name, "on_chord_part_return", arguments))
+        if (is_second_run or (end and end.is_repeated)) and is_claimed(self.client, claim, request):
+            count_later(self, request, state, result)
             return None
         if end and getattr(_task_stack.top, "acks_late", False):
             request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
@@ -88,7 +89,7 @@ def guard_claims(cls: type) -> None:
 
 
 def has_returned(request: Any, result: Any) -> bool:
-    """Whether the part has run again, and has not been killed."""
+    """Whether the part has run again, and has not been killed. A killed one sends no body, which may be on its way."""
     is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
     return bool((request.delivery_info or {}).get("redelivered")) and not is_killed
 
@@ -111,13 +112,29 @@ def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes
     return body
 
 
-def limit_claim(client: Any, key: bytes) -> bool:
-    """Lets another run's claim expire within `MAX_CLAIM`. Returns false if there is none, or if it says "done"."""
-    if client.get(key) in (None, b"done", "done"):
+def is_claimed(client: Any, key: bytes, request: Any) -> bool:
+    """Whether another run has the claim. The request remembers since when, because a restricted user may lack `TTL`."""
+    if (claim := client.get(key)) in (None, b"done", "done"):
         return False
-    if client.ttl(key) > MAX_CLAIM:
-        client.expire(key, MAX_CLAIM)
+    holder, shortens_at = getattr(request, "celeriac_claim", (None, math.inf))
+    if claim != holder:
+        request.celeriac_claim = claim, time.monotonic() + SHORTEN_AFTER
+    elif time.monotonic() >= shortens_at:
+        client.expire(key, SHORTENED_CLAIM)
+        request.celeriac_claim = claim, math.inf  # or several parts would keep it alive
     return True
+
+
+def count_later(backend: Any, request: Any, state: str, result: Any) -> None:
+    """Has the messenger count the part after a pause. The claim's holder may send the body, so that is marked."""
+    mark_body(request, backend.app)
+    end, arguments = ending.current(), {"request": request, "state": state, "result": result}
+    name = end.name if end else request.task
+    later = [writes.Write(writes.PAUSE), writes.store_call(backend, name, "on_chord_part_return", arguments)]
+    if end:
+        end.writes.extend(later)
+    else:  # the main process stores the duplicate of a unique task without an `Ending`
+        writes.hand_over(backend.app, name, request.id, later)
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:

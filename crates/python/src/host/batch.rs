@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Probe,
     /// A probe for a broker that is full. No task starts until it succeeds.
     BlockingProbe,
-    /// No write, but a delay of the next one. That waits for another worker, so no server counts as down.
+    /// Delays the next write to the store, without counting as an outage.
     Pause,
 }
 
@@ -81,7 +81,7 @@ impl Write {
 
 impl Kind {
     pub(super) fn is_for_store(self) -> bool {
-        matches!(self, Kind::Unsent | Kind::State | Kind::Failure | Kind::Deferred)
+        matches!(self, Kind::Unsent | Kind::State | Kind::Failure | Kind::Deferred | Kind::Pause)
     }
 
     /// Describes a write of this task to the worker's outbox, which logs and retries it. `what` is its name in the log.

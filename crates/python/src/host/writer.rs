@@ -117,8 +117,7 @@ impl Writer {
             return Some(());
         }
         // Starts all needed processes now: that takes a moment, and a result should follow its messages closely.
-        let kinds = batch.writes.iter().map(|write| write.kind).filter(|kind| *kind != Kind::Pause);
-        let processes = Vec::from_iter(kinds.filter_map(|kind| self.process_for(kind)));
+        let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
         let (sender, outcome) = oneshot::channel();
         let has_messages = batch.writes.iter().any(|write| write.kind == Kind::Message);
         self.lock().unclaimed.push((batch.id.clone(), Writes { has_messages, outcome }));
@@ -161,11 +160,6 @@ impl Writer {
         let left = || lock(&writes);
         loop {
             let Some(kind) = left().front().map(|write| write.kind) else { return outcome };
-            if kind == Kind::Pause {
-                left().pop_front();
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            }
             let _process = self.process_for(kind); // keeps the process alive between attempts
             let attempt = |_| async {
                 let Some(write) = left().pop_front() else { return Ok(()) };
@@ -196,6 +190,10 @@ impl Writer {
     /// what follows from it. Counting the last part of a chord, for example, can succeed and leave the chord's body to
     /// send.
     async fn attempt(&self, write: Write) -> (Vec<Write>, Result<(), Error>) {
+        if write.kind == Kind::Pause {
+            tokio::time::sleep(PAUSE).await;
+            return (Vec::new(), Ok(()));
+        }
         let mut request = marshal::Writer::new();
         request.tuple(2).str(write.kind.name()).bytes(&write.data);
         let answer = match self.process_for(write.kind) {
