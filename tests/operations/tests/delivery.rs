@@ -74,15 +74,18 @@ fn several_queues_have_the_count_that_they_have_with_celery() {
 
 #[test]
 fn busy_queues_take_equal_turns_among_empty_ones() {
-    let project = Project::on_redis(APP);
-    project.send("for name in 'ab' * 100: long.apply_async([name], queue=name)");
-    project.release("long");
-    let options = "-c 1 --prefetch-multiplier 1 -Q a,b,c,d,e,f,g,h,i,j";
-    let _worker = worker(&project, Program::Celeriac, "fair", options);
-    let notes = project.wait_for_notes("long", 200);
-    // The queue that is subscribed first has a head start.
-    let shared = notes.iter().skip_while(|note| note[..1] == notes[0][..1]).take(40);
-    assert_eq!(shared.filter(|note| note.starts_with('a')).count(), 20, "{notes:?}");
+    // One fetch reads at most four queues.
+    for busy in ["ab", "abcde"] {
+        let project = Project::on_redis(APP);
+        project.send(&format!("for name in '{busy}' * 40: long.apply_async([name], queue=name)"));
+        let options = "-c 1 --prefetch-multiplier 1 -Q a,b,c,d,e,f,g,h,i,j";
+        let _worker = worker(&project, Program::Celeriac, "fair", options);
+        project.release("long");
+        let notes = project.wait_for_notes("long", 40 * busy.len());
+        // The queues that are subscribed first have a head start.
+        let turns = |name| notes[10..50].iter().filter(|note| note.starts_with(name)).count();
+        assert!(busy.chars().all(|name| turns(name) == 40 / busy.len()), "{notes:?}");
+    }
 }
 
 #[test]

@@ -42,13 +42,18 @@ impl Candidates {
 
     /// Notes that the list of this step may have messages.
     pub(super) fn add(&mut self, queue: &ConsumedQueue, step: usize) {
-        if self.first_step(queue).is_some_and(|first| first <= step) {
-            return;
+        if self.first_step(queue).is_none_or(|first| first > step) {
+            self.set_first_step(queue, step);
         }
+    }
+
+    /// Notes that this is the first list that may have messages. A queue that is a candidate already keeps its turn.
+    pub(super) fn set_first_step(&mut self, queue: &ConsumedQueue, step: usize) {
+        let kept_turn = self.ranks.get(&queue.name).map(|(_, turn, _)| *turn);
         self.remove(&queue.name);
         self.last_turn += 1;
         let turn = match self.order {
-            Order::RoundRobin => self.last_turn,
+            Order::RoundRobin => kept_turn.unwrap_or(self.last_turn),
             Order::Priority => queue.number,
             Order::Sorted => 0,
         };

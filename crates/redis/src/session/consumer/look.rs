@@ -81,10 +81,22 @@ impl Consumer {
         self.polling.has_skipped |= queues.is_empty();
         self.polling.restart_interval();
         self.line.released();
-        for (index, (queue, _)) in queues.iter().enumerate() {
-            self.polling.candidates.remove(&queue.name);
-            if let Some((_, step)) = batch.more.iter().find(|(with_more, _)| *with_more == index) {
-                self.polling.candidates.add(queue, *step);
+        let served = || {
+            batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
+        };
+        let taken = |name: &str| -> usize {
+            served().filter(|(queue, _)| *queue.name == *name).map(|(_, count)| count).sum()
+        };
+        // The queues that have delivered most go to the end. One that has found no room keeps its turn, or it could starve.
+        let mut read = Vec::from_iter(queues.iter().map(|(queue, _)| queue).enumerate());
+        read.sort_by_key(|(_, queue)| taken(&queue.name));
+        for (index, queue) in read {
+            let more = batch.more.iter().find(|(with_more, _)| *with_more == index);
+            if more.is_none() || taken(&queue.name) > 0 {
+                self.polling.candidates.remove(&queue.name);
+            }
+            if let Some((_, step)) = more {
+                self.polling.candidates.set_first_step(queue, *step);
             } else if batch.more.is_empty() {
                 self.line.emptied(queue);
             }
@@ -92,16 +104,11 @@ impl Consumer {
         // Read before `served` resets them: a notification of a message of this batch must not count as one that
         // another consumer has taken, which would make the session wait in line.
         self.read_notifications();
-        let served = || {
-            batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
-        };
         served().for_each(|(queue, _)| self.line.served(queue));
         if self.connection.client.keys.options.queue_order_strategy == Order::RoundRobin
             && !self.queues.are_many
         {
-            self.queues.rotate(|name| {
-                served().filter(|(queue, _)| *queue.name == *name).map(|(_, count)| count).sum()
-            });
+            self.queues.rotate(taken);
         }
     }
 }
