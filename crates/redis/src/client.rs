@@ -80,7 +80,7 @@ impl RedisClient {
         // The user's ACL decides the prefix of celeriac's own keys, and the scripts contain that prefix.
         let mut keys = client.permitted_keys().await.map_err(refused)?;
         if !endpoint.target.is_cluster() {
-            client.require_all_keys().await.map_err(refused)?;
+            client.require_all_keys(&keys).await.map_err(refused)?;
             endpoint.retries_moved.store(true, Ordering::Relaxed);
         } else if keys.channels.has_patterns {
             keys.channels.has_patterns = client.knows_patterns().await.map_err(refused)?;

@@ -9,6 +9,7 @@ use redis::{Cmd, InfoDict, RedisResult, Value, cmd};
 use tokio::time::{Instant, sleep};
 
 use super::RedisClient;
+use crate::keys::Keys;
 
 /// How long a command waits for a slot that moves. The connection then counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -50,8 +51,9 @@ impl RedisClient {
     }
 
     /// Fails if the URL names one server, and that is a node of a cluster which does not have all keys.
-    pub(super) async fn require_all_keys(&self) -> RedisResult<()> {
-        let keys = [self.keys.unacked(), self.keys.unacked_index()];
+    pub(super) async fn require_all_keys(&self, permitted: &Keys) -> RedisResult<()> {
+        // A user that only sends may use these too, so Redis logs no denial.
+        let keys = [permitted.own("owners"), permitted.own("queues")];
         match self.send(cmd("EVAL").arg("return 0").arg(keys.len()).arg(&keys)).await {
             Err(error) if remedy_for_cluster(&error).is_some() => Err(error),
             _ => Ok(()),
