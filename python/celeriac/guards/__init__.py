@@ -19,7 +19,7 @@ from .. import tracebacks, wire
 from ..compat import policy
 from ..compat.brokers import shares_database
 from ..task_logs import run as task_logs
-from . import backend, chords, ending, errbacks, publishing, reachability, repeats
+from . import backend, chords, claims, ending, errbacks, publishing, reachability, repeats
 
 #: The app whose tasks this process runs. A later worker of the same process replaces it.
 served: Any = None
@@ -140,8 +140,9 @@ def trace_job(job: int, name: str, task_id: Any, request: dict[str, Any], *body:
         repeats.check_revoked(name, task_id, request)
         if repeats.may_be_repeated(request):
             body = repeats.decoded(*body)
-            # A step of a chain that has succeeded before does not run again, and gets its outcome from here.
-            if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):  # the message's embed
+            call = name, task_id, request, body[0][2] or {}  # the last is the message's embed
+            # A step of a workflow that has succeeded before does not run again, and gets its outcome from here.
+            if outcome := repeats.continue_once(*call) or claims.continue_waiting(*call):
                 return outcome
     if errbacks.HEADER in request:  # the task is the errback of a Rust task
         body = repeats.decoded(*body)

@@ -4,24 +4,20 @@
 different result of one part counts for a part that still runs. And a repeated part that ends together with the last one
 reads the results after that one has deleted them.
 
-`guard_claims`: in Celery 5.7, the last part sets an expiring key in Redis, the *claim*, while it sends the body. If
-that part is killed and runs again while its claim lasts, nobody sends the body. The guard has the messenger count the
-part again until the claim is gone. Other tasks run meanwhile.
+`claims.py`: Celery 5.7 counts a part once itself, but loses the body if the last part is killed.
 
 `guard_counter`, `guard_django`: a counter reaches its end too early if a worker finishes a part that another has failed
 as lost. With django-celery-results, any part that is delivered twice has that effect, and the body is never called. It
 also deletes its counter before it sends the body, so a kill in between loses the chord.
 
-`end` is the part's `Ending` (`ending.py`). `end.writes` has what a server has not taken yet, and `end.confirm()` adds
-the messages that RabbitMQ does not confirm. `end.is_repeated` says that this call retries such a write.
+`end` is the part's `Ending` (`ending.py`). `end.confirm()` keeps the messages that RabbitMQ does not confirm, and
+`end.is_repeated` says that this call retries a kept write.
 `mark_body` marks the chord's body as a possible copy, because an earlier run of the part may have sent it.
 """
 
 from __future__ import annotations
 
-import math
 import sys
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -36,24 +32,18 @@ from ..compat import installed
 from ..compat.patch import replace_once
 from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
-from ..messenger import writes
-from . import ending
+from . import claims, ending
+from .claims import has_returned
 from .repeats import is_random, mark_body
 
-#: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
-#: After so many seconds, a waiting part shortens it.
-SHORTEN_AFTER = 20.0
-#: The seconds that the claim then has left. A worker in Rust renews its own within them.
-SHORTENED_CLAIM = 10
-
-counts_once = waits_for_claims = False
+counts_once = False
 
 
 def install(backend: Any) -> None:
     """The guards do nothing until `follow` has turned them on."""
     redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend):
-        (guard_claims if versions.IS_5_7 else guard_redis)(redis.RedisBackend)
+        (claims.guard if versions.IS_5_7 else guard_redis)(redis.RedisBackend)
     elif getattr(backend, "implements_incr", False) or hasattr(backend, "TaskModel"):
         for name, position in (("mark_as_done", 2), ("mark_as_failure", 3)):
             guard_counter(type(backend), name, position)
@@ -64,77 +54,9 @@ def install(backend: Any) -> None:
 
 def follow(rules: Policy) -> None:
     """Turns each guard on if a cure can make a part end twice, or run again while its claim lasts."""
-    global counts_once, waits_for_claims
+    global counts_once
     counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
-    waits_for_claims = rules.returns_early or rules.recovers
-
-
-def guard_claims(cls: type) -> None:
-    """The part that completes a chord claims its body for some seconds, and replaces the claim once it has sent it."""
-
-    def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
-        is_second_run = waits_for_claims and has_returned(request, result)
-        end = ending.current()
-        if not (request.id and request.group):
-            return None
-        claim = self.get_key_for_group(request.group, ".c")
-        if (is_second_run or (end and end.is_repeated)) and is_claimed(self.client, claim, request):
-            count_later(self, request, state, result)
-            return None
-        if end and getattr(_task_stack.top, "acks_late", False):
-            request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
-        return original(self, request, state, result, *args, **kwargs)
-
-    original = replace_once(cls, on_chord_part_return)
-
-
-def has_returned(request: Any, result: Any) -> bool:
-    """Whether the part has run again, and has not been killed. A killed one sends no body, which may be on its way."""
-    is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-    return bool((request.delivery_info or {}).get("redelivered")) and not is_killed
-
-
-def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
-    """Wraps `body.delay` to delete the claim if the message has to wait, so that a rerun of the part sends the body.
-
-    Without its claim, Celery leaves the chord's keys to expire, and does not delete them.
-    """
-
-    def delay(results: Any) -> None:
-        del body.delay
-        body.delay(results)
-        end.confirm()
-        if end.writes:
-            with suppress(Exception):  # Celery would fail the chord
-                client.delete(claim)
-
-    body.delay = delay
-    return body
-
-
-def is_claimed(client: Any, key: bytes, request: Any) -> bool:
-    """Whether another run has the claim. The request remembers since when, because a restricted user may lack `TTL`."""
-    if (claim := client.get(key)) in (None, b"done", "done"):
-        return False
-    holder, shortens_at = getattr(request, "celeriac_claim", (None, math.inf))
-    if claim != holder:
-        request.celeriac_claim = claim, time.monotonic() + SHORTEN_AFTER
-    elif time.monotonic() >= shortens_at:
-        client.expire(key, SHORTENED_CLAIM)
-        request.celeriac_claim = claim, math.inf  # or several parts would keep it alive
-    return True
-
-
-def count_later(backend: Any, request: Any, state: str, result: Any) -> None:
-    """Has the messenger count the part after a pause. The claim's holder may send the body, so that is marked."""
-    mark_body(request, backend.app)
-    end, arguments = ending.current(), {"request": request, "state": state, "result": result}
-    name = end.name if end else request.task
-    later = [writes.Write(writes.PAUSE), writes.store_call(backend, name, "on_chord_part_return", arguments)]
-    if end:
-        end.writes.extend(later)
-    else:  # the main process stores the duplicate of a unique task without an `Ending`
-        writes.hand_over(backend.app, name, request.id, later)
+    claims.is_on = rules.returns_early or rules.recovers
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:

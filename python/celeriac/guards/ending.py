@@ -4,7 +4,7 @@ The *end* is what a task stores and sends as it finishes: its result, a retry, t
 
 1. A write is tried where Celery makes it: `publishing.py` guards messages, and `backend.py` the result store.
 2. If the server refuses it or is away, it joins its task's `Ending`. So do all later ones, which keeps their order.
-   The count of a chord's part also joins it while another run has the claim on the body (`chords.py`).
+   The count of a chord's part also joins it while another run has the claim on the body (`claims.py`).
 3. When the tracer returns, they go to the messenger, which settles the task after them
    (`crates/python/src/host/writer.rs`).
 4. The messenger has `main/writer.py` try each again, by the same guards.

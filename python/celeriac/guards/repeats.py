@@ -105,6 +105,12 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
     return meta if meta.get("status") == states.SUCCESS else {}
 
 
+def skip(task: Any, task_id: Any, meta: dict[str, Any]) -> tuple[int, str, float]:
+    """The tracer's outcome for a task with this stored success: whether it has failed, its value and its run time."""
+    trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", task.name, task_id)
+    return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0
+
+
 def mark_body(request: Any, app: Any) -> None:
     """Marks a chord's body as a possible copy, because an earlier run of this part may have sent it and died."""
     request.chord = step = maybe_signature(request.chord, app=app)
@@ -135,8 +141,7 @@ def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[
     # The hooks follow the stored success, so that does not prove that they have ended.
     may_owe_hooks = task.acks_late and is_redelivered(request) and OF_SUCCESS.follow(task)
     if not may_owe_hooks and (meta := success(task, task_id, chain[-1] if chain else None, needs_arrival)):
-        trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
-        return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0  # failed, value, run time
+        return skip(task, task_id, meta)
     # An earlier run may have sent the next step if this task is acknowledged after its run, or is a copy itself.
     if chain and (task.acks_late or AGAIN in request):
         step = chain[-1] = maybe_signature(chain[-1], app=task.app)

@@ -28,7 +28,7 @@ use super::plan::{Deployment, Kept, Program, RETRY_AFTER, Step, TIME_LIMIT, Targ
 const STEP_QUIET: f64 = 10.0;
 /// The seconds after the last task in which its worker stores and acknowledges.
 const LINGER: f64 = 2.0;
-/// The seconds for which a repeated part of a chord may wait for the claim of a dead worker (`guards/chords.py`).
+/// The seconds for which a repeated part of a chord may wait for the claim of a dead worker (`guards/claims.py`).
 const CLAIM: f64 = 30.0;
 /// The seconds after the last SIGTERM until SIGKILL.
 const GRACE: f64 = 40.0;
