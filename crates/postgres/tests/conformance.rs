@@ -55,14 +55,18 @@ mod direct {
     celeriac_broker::conformance_suite!(Database::direct());
 }
 
-mod pooled {
-    use super::*;
-
-    celeriac_broker::conformance_suite!(Database::pooled());
-}
-
 mod long {
     use super::*;
 
-    celeriac_broker::conformance_suite!(Database::restricted());
+    mod pooled {
+        use super::*;
+
+        celeriac_broker::conformance_suite!(Database::pooled());
+    }
+
+    mod restricted {
+        use super::*;
+
+        celeriac_broker::conformance_suite!(Database::restricted());
+    }
 }

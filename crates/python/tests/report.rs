@@ -182,45 +182,6 @@ fn json_is_left_to_an_app_with_its_own_decoder() {
 }
 
 #[test]
-fn invalid_settings_are_named() {
-    for (line, error) in [
-        (
-            "broker_login_method='GSSAPI'",
-            "broker_login_method: expected PLAIN, AMQPLAIN or EXTERNAL, not GSSAPI",
-        ),
-        ("task_time_limit='soon'", "task_time_limit: expected a number of seconds, not 'soon'"),
-        ("task_default_rate_limit=[1]", "task_default_rate_limit: expected a rate such as '10/m', not [1]"),
-        (
-            "task_annotations={'proj.add': {'rate_limit': 'fast'}}",
-            "task proj.add: rate_limit: expected a rate such as '10/m', not 'fast'",
-        ),
-        (
-            "worker_max_tasks_per_child=len",
-            "worker_max_tasks_per_child: expected a whole number within the setting's range, not <built-in function len>",
-        ),
-        (
-            "worker_eta_task_limit='many'",
-            "worker_eta_task_limit: expected a whole number within the setting's range, not 'many'",
-        ),
-        ("event_serializer='morse'", "event_serializer: unknown serializer morse"),
-        ("celeriac_gossip_watchers=17", "celeriac_gossip_watchers: expected 1 to 16, not 17"),
-        (
-            "task_queues=[Queue('q', Exchange('e', 'headers'))]",
-            "queue q: exchange: expected the type direct, topic or fanout, not headers",
-        ),
-        (
-            "broker_url='redis://one', broker_transport_options={'priority_steps': [0, 'high']}",
-            "broker_transport_options: priority_steps: expected text, a number or a list of integers, not [0, 'high']",
-        ),
-    ] {
-        let app = format!("{APP}\napp.conf.update({line})\n");
-        let error_of = |report: Report| report.settings(GossipMode::default()).unwrap_err();
-        let told = report(&app, "{}").map_or_else(|error| error, error_of).to_string();
-        assert_eq!(told, error, "{line}");
-    }
-}
-
-#[test]
 fn every_setting_of_celery_is_declared() {
     let script = "from celery.app.defaults import DEFAULTS\nprint(*DEFAULTS, sep='\\n')";
     let real = Python::find().run(script, &[], &[]);
@@ -249,5 +210,51 @@ fn settings_that_are_read_are_honoured() {
     for name in others.chain(own.map(|setting| setting.name)) {
         let is_read = source.contains(&format!("\"{name}\""));
         assert!(!is_read, "{name} is read");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn invalid_settings_are_named() {
+        for (line, error) in [
+            (
+                "broker_login_method='GSSAPI'",
+                "broker_login_method: expected PLAIN, AMQPLAIN or EXTERNAL, not GSSAPI",
+            ),
+            ("task_time_limit='soon'", "task_time_limit: expected a number of seconds, not 'soon'"),
+            (
+                "task_default_rate_limit=[1]",
+                "task_default_rate_limit: expected a rate such as '10/m', not [1]",
+            ),
+            (
+                "task_annotations={'proj.add': {'rate_limit': 'fast'}}",
+                "task proj.add: rate_limit: expected a rate such as '10/m', not 'fast'",
+            ),
+            (
+                "worker_max_tasks_per_child=len",
+                "worker_max_tasks_per_child: expected a whole number within the setting's range, not <built-in function len>",
+            ),
+            (
+                "worker_eta_task_limit='many'",
+                "worker_eta_task_limit: expected a whole number within the setting's range, not 'many'",
+            ),
+            ("event_serializer='morse'", "event_serializer: unknown serializer morse"),
+            ("celeriac_gossip_watchers=17", "celeriac_gossip_watchers: expected 1 to 16, not 17"),
+            (
+                "task_queues=[Queue('q', Exchange('e', 'headers'))]",
+                "queue q: exchange: expected the type direct, topic or fanout, not headers",
+            ),
+            (
+                "broker_url='redis://one', broker_transport_options={'priority_steps': [0, 'high']}",
+                "broker_transport_options: priority_steps: expected text, a number or a list of integers, not [0, 'high']",
+            ),
+        ] {
+            let app = format!("{APP}\napp.conf.update({line})\n");
+            let error_of = |report: Report| report.settings(GossipMode::default()).unwrap_err();
+            let told = report(&app, "{}").map_or_else(|error| error, error_of).to_string();
+            assert_eq!(told, error, "{line}");
+        }
     }
 }

@@ -147,64 +147,6 @@ async fn dead_neighbours_are_reaped_together_behind_hundreds_of_silent_owners() 
     assert!(scans < 10, "{scans} scans of the leases");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_redis_gets_no_heartbeat_behind_an_unanswered_one() {
-    let server = server();
-    let connection =
-        connect(&format!("{}?health_check_interval=10&socket_connect_timeout=1", server.url(0))).await;
-    let _session = connection.open_session(Prefetch::Unlimited).await.unwrap();
-    server.cli(&["CONFIG", "RESETSTAT"]);
-    server.signal(Signal::STOP);
-    eventually(DEADLINE, "a block", || (connection.state() == ConnectionState::Blocked).then_some(()));
-    server.signal(Signal::CONT);
-    // Its answer comes after all that has piled up.
-    connection.labels().unwrap().has_label("any").await.unwrap();
-    let heartbeats = statistic(&server, "commandstats", "cmdstat_zadd:calls=");
-    assert!(heartbeats <= 4, "{heartbeats} heartbeats");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_with_a_polling_interval_dozes_until_it_gets_a_message() {
-    let with_rights = async |rights: &str| {
-        let server = server();
-        server.cli(&["ACL", "SETUSER", "billed", "on", ">word", "~*", "&*", "+@all", rights]);
-        let url = format!("{}?polling_interval=200", server.url(0).replace("//", "//billed:word@"));
-        let (worker, sender) =
-            (transport(&url).connect_for_tasks(HOUR.into()).await.unwrap(), connect(&server.url(0)).await);
-        let queues = ["high", "q", "low"];
-        for queue in queues {
-            declare(&worker, queue).await;
-        }
-        worker.declare(&mailbox(true)).await.unwrap();
-        let (session, mut inbox) = consume(&worker, Prefetch::Session(4), &queues).await;
-        let owner = owners(&server, "0").remove(0);
-        let until_it_dozes =
-            || eventually(DEADLINE, "a doze", || (lead(&server, &owner) > 100).then_some(()));
-        until_it_dozes();
-        // The last two polls after the start may fall into the sample.
-        let requests = server.record(|| std::thread::sleep(Duration::from_secs(10))).requests(0);
-        assert!(requests <= 2, "{requests} requests");
-        assert!(session.claim().unwrap().holds());
-
-        let monitor = monitor(&server);
-        sender.publish(&Address::queue("low"), message("task", Some(9))).await.unwrap();
-        let delivery = next(&mut inbox).await;
-        // The script that leases the message sets the time back. A heartbeat, which has `XX`, may never follow.
-        monitor.wait_for_line(r#""ZADD" "celeriac.owners" "1"#, DEADLINE);
-        assert!(lead(&server, &owner) <= 1, "its death would be noticed late");
-        let time = || ask(&server, "0", &["ZSCORE", "celeriac.owners", &owner]);
-        let woken = time();
-        eventually(DEADLINE, "a heartbeat", || (time() != woken).then_some(()));
-        assert!(lead(&server, &owner) <= 1, "it dozes with a lease");
-        session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
-        until_it_dozes();
-        // It may as well have died, so a worker of the same name gets the mailbox.
-        sender.declare(&mailbox(true)).await.unwrap();
-    };
-    with_rights("+@all").await;
-    with_rights("-client|tracking").await;
-}
-
 #[tokio::test]
 async fn a_user_needs_neither_scard_nor_tracking() {
     let server = server();
@@ -233,4 +175,68 @@ async fn a_lease_that_a_restart_has_brought_back_is_requeued() {
     let connection = transport.connect_for_tasks(HOUR.into()).await.unwrap();
     let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
     assert_eq!(body(&next(&mut inbox).await), "undone");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_frozen_redis_gets_no_heartbeat_behind_an_unanswered_one() {
+        let server = server();
+        let connection =
+            connect(&format!("{}?health_check_interval=10&socket_connect_timeout=1", server.url(0))).await;
+        let _session = connection.open_session(Prefetch::Unlimited).await.unwrap();
+        server.cli(&["CONFIG", "RESETSTAT"]);
+        server.signal(Signal::STOP);
+        eventually(DEADLINE, "a block", || (connection.state() == ConnectionState::Blocked).then_some(()));
+        server.signal(Signal::CONT);
+        // Its answer comes after all that has piled up.
+        connection.labels().unwrap().has_label("any").await.unwrap();
+        let heartbeats = statistic(&server, "commandstats", "cmdstat_zadd:calls=");
+        assert!(heartbeats <= 4, "{heartbeats} heartbeats");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_worker_with_a_polling_interval_dozes_until_it_gets_a_message() {
+        let with_rights = async |rights: &str| {
+            let server = server();
+            server.cli(&["ACL", "SETUSER", "billed", "on", ">word", "~*", "&*", "+@all", rights]);
+            let url = format!("{}?polling_interval=200", server.url(0).replace("//", "//billed:word@"));
+            let (worker, sender) = (
+                transport(&url).connect_for_tasks(HOUR.into()).await.unwrap(),
+                connect(&server.url(0)).await,
+            );
+            let queues = ["high", "q", "low"];
+            for queue in queues {
+                declare(&worker, queue).await;
+            }
+            worker.declare(&mailbox(true)).await.unwrap();
+            let (session, mut inbox) = consume(&worker, Prefetch::Session(4), &queues).await;
+            let owner = owners(&server, "0").remove(0);
+            let until_it_dozes =
+                || eventually(DEADLINE, "a doze", || (lead(&server, &owner) > 100).then_some(()));
+            until_it_dozes();
+            // The last two polls after the start may fall into the sample.
+            let requests = server.record(|| std::thread::sleep(Duration::from_secs(10))).requests(0);
+            assert!(requests <= 2, "{requests} requests");
+            assert!(session.claim().unwrap().holds());
+
+            let monitor = monitor(&server);
+            sender.publish(&Address::queue("low"), message("task", Some(9))).await.unwrap();
+            let delivery = next(&mut inbox).await;
+            // The script that leases the message sets the time back. A heartbeat, which has `XX`, may never follow.
+            monitor.wait_for_line(r#""ZADD" "celeriac.owners" "1"#, DEADLINE);
+            assert!(lead(&server, &owner) <= 1, "its death would be noticed late");
+            let time = || ask(&server, "0", &["ZSCORE", "celeriac.owners", &owner]);
+            let woken = time();
+            eventually(DEADLINE, "a heartbeat", || (time() != woken).then_some(()));
+            assert!(lead(&server, &owner) <= 1, "it dozes with a lease");
+            session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
+            until_it_dozes();
+            // It may as well have died, so a worker of the same name gets the mailbox.
+            sender.declare(&mailbox(true)).await.unwrap();
+        };
+        with_rights("+@all").await;
+        with_rights("-client|tracking").await;
+    }
 }

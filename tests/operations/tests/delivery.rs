@@ -149,29 +149,25 @@ fn no_task_starts_during_a_shutdown_that_waits_for_the_broker() {
     assert_eq!(project.notes("long"), ["a distant@h False"]);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn neither_short_tasks_nor_countdowns_change_the_count() {
-        on_both_brokers(|project| {
-            project.send(
-                "for number in range(200): quick.delay(number)
+#[test]
+fn neither_short_tasks_nor_countdowns_change_the_count() {
+    on_both_brokers(|project| {
+        project.send(
+            "for number in range(200): quick.delay(number)
 long.delay(0)
 for number in range(100): quick.apply_async([number], countdown=3600)
 for number in range(1, 20): long.delay(number)",
-            );
-            let busy = worker(project, Program::Celeriac, "busy", "-c 1");
-            project.wait_for_notes("long", 1);
-            // RabbitMQ 4.3 limits each consumer, so countdowns fill the count of a busy worker, as with Celery.
-            let has_own_count = project.broker.starts_with("amqp") && rabbitmq_root().is_some();
-            let (received, held) = if has_own_count { (205, "0 4 115") } else { (305, "4 100 15") };
-            wait_until_received(&busy, received);
-            assert_eq!(places(project, "celery"), held);
-            project.release("long");
-            let expected: Vec<_> = (0..20).map(|number| format!("{number} busy@h False")).collect();
-            assert_eq!(project.wait_for_notes("long", 20), expected);
-            stop(&busy);
-        });
-    }
+        );
+        let busy = worker(project, Program::Celeriac, "busy", "-c 1");
+        project.wait_for_notes("long", 1);
+        // RabbitMQ 4.3 limits each consumer, so countdowns fill the count of a busy worker, as with Celery.
+        let has_own_count = project.broker.starts_with("amqp") && rabbitmq_root().is_some();
+        let (received, held) = if has_own_count { (205, "0 4 115") } else { (305, "4 100 15") };
+        wait_until_received(&busy, received);
+        assert_eq!(places(project, "celery"), held);
+        project.release("long");
+        let expected: Vec<_> = (0..20).map(|number| format!("{number} busy@h False")).collect();
+        assert_eq!(project.wait_for_notes("long", 20), expected);
+        stop(&busy);
+    });
 }

@@ -53,6 +53,11 @@ fn order_on(project: Project) -> String {
     order
 }
 
+#[test]
+fn a_higher_priority_runs_first_on_postgresql() {
+    assert_eq!(order_on(only_postgres()), "100 1 0 celery -1 -100");
+}
+
 mod ci {
     use super::*;
 
@@ -70,11 +75,6 @@ mod ci {
         step(&project, &format!("see_it_succeed {id}"));
         stop(&worker);
         assert_eq!(project.notes("said"), ["committed"]);
-    }
-
-    #[test]
-    fn a_higher_priority_runs_first_on_postgresql() {
-        assert_eq!(order_on(only_postgres()), "100 1 0 celery -1 -100");
     }
 }
 

@@ -114,35 +114,31 @@ fn a_missing_library_is_named() {
     assert!(worker.stderr().contains("pip install gevent"), "{}", worker.log());
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn patches_inspect_revokes_and_events_are_as_in_celery_and_a_warm_shutdown_waits() {
-        for (pool, program) in
-            POOLS.into_iter().flat_map(|pool| [(pool, Program::Celeriac), (pool, Program::Celery)])
-        {
-            let project = Project::on_rabbitmq(APP);
-            let worker = project.worker(program, &[&OPTIONS[..], &["-P", pool, "-E"]].concat());
-            let mut script = "from proj import *; common(); leave_running()".to_owned();
-            let mut expected = format!(
-                "{pool} 1 42\ncelery.concurrency.{pool}:TaskPool 1000\n[['revoked']]\n\
+#[test]
+fn patches_inspect_revokes_and_events_are_as_in_celery_and_a_warm_shutdown_waits() {
+    for (pool, program) in
+        POOLS.into_iter().flat_map(|pool| [(pool, Program::Celeriac), (pool, Program::Celery)])
+    {
+        let project = Project::on_rabbitmq(APP);
+        let worker = project.worker(program, &[&OPTIONS[..], &["-P", pool, "-E"]].concat());
+        let mut script = "from proj import *; common(); leave_running()".to_owned();
+        let mut expected = format!(
+            "{pool} 1 42\ncelery.concurrency.{pool}:TaskPool 1000\n[['revoked']]\n\
                  task-received task-started task-revoked"
-            );
-            // The eventlet pool has no time limits.
-            if pool != "eventlet" {
-                script += "; hard_limit()";
-                expected += "\nTimeLimitExceeded(0.5)";
-            }
-            assert_eq!(project.python(&script), expected, "{program:?}: {}", worker.log());
-            if program == Program::Celeriac {
-                worker.signal(Signal::TERM);
-                worker.wait_for_line("Warm shutdown", DEADLINE);
-                project.dir.write("last", "");
-                assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
-                let is_finished = |line: &str| line.contains("proj.wait[") && line.contains("succeeded");
-                assert!(worker.log().lines().any(is_finished), "{}", worker.log());
-            }
+        );
+        // The eventlet pool has no time limits.
+        if pool != "eventlet" {
+            script += "; hard_limit()";
+            expected += "\nTimeLimitExceeded(0.5)";
+        }
+        assert_eq!(project.python(&script), expected, "{program:?}: {}", worker.log());
+        if program == Program::Celeriac {
+            worker.signal(Signal::TERM);
+            worker.wait_for_line("Warm shutdown", DEADLINE);
+            project.dir.write("last", "");
+            assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
+            let is_finished = |line: &str| line.contains("proj.wait[") && line.contains("succeeded");
+            assert!(worker.log().lines().any(is_finished), "{}", worker.log());
         }
     }
 }

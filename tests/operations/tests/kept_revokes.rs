@@ -265,29 +265,29 @@ fn a_rust_program_keeps_a_pause_that_was_set_and_lifted_while_no_worker_ran() {
     }
 }
 
+#[test]
+fn by_default_the_revokes_of_random_ids_and_pauses_outlast_their_expiry_and_a_deploy() {
+    on_each_broker(|project| {
+        let project = by_default(project).with("CELERY_WORKER_REVOKE_EXPIRES", "1");
+        let evening = worker(&project, "evening@h");
+        project.in_app(&format!(
+            "ask('revoke', task_id=['{RANDOM}', 'nightly'])\nwhile 'nightly' in ask('revoked'): pass"
+        ));
+        project.run(Program::Celeriac, &["-A", "proj", "control", "pause_queue", "celery"]);
+        evening.wait_for_line("it is paused", DEADLINE);
+        stop(&evening);
+        project.send(&format!("send('{RANDOM}', 'nightly')"));
+        let morning = worker(&project, "morning@h");
+        assert!(morning.log().contains("Canceling queue celery: it is paused"), "{}", morning.log());
+        assert_eq!(project.in_app("print(ask('active_queues'), ask('pauses'))"), "[] {'celery': True}");
+        assert!(project.notes("work").is_empty());
+        project.in_app("ask('resume_queue', queue='celery')");
+        assert_eq!(project.wait_for_notes("work", 1), ["nightly"]);
+    });
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn by_default_the_revokes_of_random_ids_and_pauses_outlast_their_expiry_and_a_deploy() {
-        on_each_broker(|project| {
-            let project = by_default(project).with("CELERY_WORKER_REVOKE_EXPIRES", "1");
-            let evening = worker(&project, "evening@h");
-            project.in_app(&format!(
-                "ask('revoke', task_id=['{RANDOM}', 'nightly'])\nwhile 'nightly' in ask('revoked'): pass"
-            ));
-            project.run(Program::Celeriac, &["-A", "proj", "control", "pause_queue", "celery"]);
-            evening.wait_for_line("it is paused", DEADLINE);
-            stop(&evening);
-            project.send(&format!("send('{RANDOM}', 'nightly')"));
-            let morning = worker(&project, "morning@h");
-            assert!(morning.log().contains("Canceling queue celery: it is paused"), "{}", morning.log());
-            assert_eq!(project.in_app("print(ask('active_queues'), ask('pauses'))"), "[] {'celery': True}");
-            assert!(project.notes("work").is_empty());
-            project.in_app("ask('resume_queue', queue='celery')");
-            assert_eq!(project.wait_for_notes("work", 1), ["nightly"]);
-        });
-    }
 
     #[test]
     fn revokes_by_id_and_by_stamp_outlast_a_kill_and_a_time_without_workers() {

@@ -92,37 +92,36 @@ for result in [app.send_task(f'odd "é\\\n{number}') for number in range(210)]:
     assert_eq!(samples.keys().filter(|key| key.starts_with("celeriac_task_wait_seconds_count")).count(), 201);
 }
 
+#[test]
+fn gauges_show_where_tasks_wait() {
+    for language in LANGUAGES {
+        let project = Project::on_rabbitmq(APP);
+        let worker = Monitored::start(&project, language, &["--prefetch-multiplier", "2"]);
+        let long = call(&project, &["tasks.block", "-a", "[600]"]);
+        worker.wait_for_sample("celeriac_tasks_running 1");
+        for _ in 0..5 {
+            call(&project, &["tasks.noop"]);
+        }
+        worker.wait_for_sample("celeriac_tasks_prefetched 2");
+        let samples = parse(&project, &worker.wait_for_sample("celeriac_queue_messages{queue=\"celery\"} 3"));
+        let has_child = language == Language::Python;
+        assert_eq!(samples["celeriac_pool_processes"], f64::from(has_child));
+        assert_eq!(samples["celeriac_pool_resident_memory_bytes"] > 1e6, has_child);
+        assert_eq!(samples["celeriac_pool_max_resident_memory_bytes"] > 1e6, has_child);
+        assert!(samples["process_resident_memory_bytes"] > 1e6);
+
+        celeriac(&project, &["control", "terminate", "KILL", &long, "-d", "w1@box"]);
+        wait_for_count(&worker, "tasks.block", "revoked", 1);
+        worker.wait_for_sample(
+            "celeriac_cluster_messages_total{direction=\"received\",kind=\"control.terminate\"} 1",
+        );
+        call(&project, &["tasks.noop", "--countdown", "600"]);
+        worker.wait_for_sample("celeriac_tasks_scheduled 1");
+    }
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn gauges_show_where_tasks_wait() {
-        for language in LANGUAGES {
-            let project = Project::on_rabbitmq(APP);
-            let worker = Monitored::start(&project, language, &["--prefetch-multiplier", "2"]);
-            let long = call(&project, &["tasks.block", "-a", "[600]"]);
-            worker.wait_for_sample("celeriac_tasks_running 1");
-            for _ in 0..5 {
-                call(&project, &["tasks.noop"]);
-            }
-            worker.wait_for_sample("celeriac_tasks_prefetched 2");
-            let samples =
-                parse(&project, &worker.wait_for_sample("celeriac_queue_messages{queue=\"celery\"} 3"));
-            let has_child = language == Language::Python;
-            assert_eq!(samples["celeriac_pool_processes"], f64::from(has_child));
-            assert_eq!(samples["celeriac_pool_resident_memory_bytes"] > 1e6, has_child);
-            assert_eq!(samples["celeriac_pool_max_resident_memory_bytes"] > 1e6, has_child);
-            assert!(samples["process_resident_memory_bytes"] > 1e6);
-
-            celeriac(&project, &["control", "terminate", "KILL", &long, "-d", "w1@box"]);
-            wait_for_count(&worker, "tasks.block", "revoked", 1);
-            worker.wait_for_sample(
-                "celeriac_cluster_messages_total{direction=\"received\",kind=\"control.terminate\"} 1",
-            );
-            call(&project, &["tasks.noop", "--countdown", "600"]);
-            worker.wait_for_sample("celeriac_tasks_scheduled 1");
-        }
-    }
 
     #[test]
     fn the_dashboard_and_the_manual_name_the_metrics_that_exist() {

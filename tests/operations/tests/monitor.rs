@@ -378,27 +378,27 @@ fn a_browser_gets_through_the_nginx_of_the_manual_and_its_alerts_fire() {
     }
 }
 
+#[test]
+fn no_command_reply_log_or_page_shows_a_password() {
+    let server = Redis::start();
+    let project = Project::at(include_str!("apps/monitor/secretive.py"), server.url(0), server.url(1));
+    let package = workspace_root().join("python").display().to_string();
+    run(&project, &["passwords.py"], "", &[("PYTHONPATH", package)]);
+}
+
+#[test]
+fn a_retry_sends_the_original_message() {
+    for project in [on_rabbitmq(), on_sqlite()] {
+        check(project, "retry_of_kept_message", &format!(r#"{KEEP}, "result_extended": true"#));
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
-    fn a_retry_sends_the_original_message() {
-        for project in [on_rabbitmq(), on_sqlite()] {
-            check(project, "retry_of_kept_message", &format!(r#"{KEEP}, "result_extended": true"#));
-        }
-    }
-
-    #[test]
     fn loopback_needs_the_token() {
         check(on_redis(), "token", "");
-    }
-
-    #[test]
-    fn no_command_reply_log_or_page_shows_a_password() {
-        let server = Redis::start();
-        let project = Project::at(include_str!("apps/monitor/secretive.py"), server.url(0), server.url(1));
-        let package = workspace_root().join("python").display().to_string();
-        run(&project, &["passwords.py"], "", &[("PYTHONPATH", package)]);
     }
 
     #[test]

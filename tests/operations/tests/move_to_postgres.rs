@@ -196,14 +196,10 @@ fn with_celerys_workers() {
     Move::new(Project::on_rabbitmq(APP), ON_RABBITMQ, Program::Celery, "0.3").there_and_back();
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn no_task_is_lost_on_the_way_from_redis() {
-        let moving = Move::new(Project::on_redis(APP), ON_REDIS, Program::Celeriac, "1");
-        let sql = "SELECT task_id || ' ' || queue || ' ' || 9 - priority || ' ' || floor(extract(epoch FROM due_at)) \
+#[test]
+fn no_task_is_lost_on_the_way_from_redis() {
+    let moving = Move::new(Project::on_redis(APP), ON_REDIS, Program::Celeriac, "1");
+    let sql = "SELECT task_id || ' ' || queue || ' ' || 9 - priority || ' ' || floor(extract(epoch FROM due_at)) \
                    FROM celeriac.message WHERE due_at > now() + '1 day'";
-        moving.end(&moving.there(), || postgres().sql(&moving.database, sql));
-    }
+    moving.end(&moving.there(), || postgres().sql(&moving.database, sql));
 }

@@ -268,30 +268,30 @@ fn a_task_of_a_django_project_moves_to_rust_and_back() {
     stop(&worker);
 }
 
+#[test]
+fn python_sees_no_difference() {
+    let project = Project::on_rabbitmq(include_str!("apps/with_rust.py"));
+    let told = export(&project).stderr;
+    assert_eq!(told.matches("Not exported").count(), 1, "{told}");
+    assert!(told.contains("Not exported: task_routes: the router by_customer is Python code"), "{told}");
+
+    let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
+    let app =
+        app.broker(&project.broker).task(inc).task(pinned).task(sum).task(fail).task(replace).task(spin);
+    let app = app.build().unwrap();
+    assert_eq!(app.settings().consumed(), ["rust"]);
+    let runtime = Runtime::new().unwrap();
+    runtime.spawn(app.worker().run());
+    let python = project.worker(Program::Celeriac, &["-X", "rust", "--without-mingle"]);
+    for check in ["routes", "errbacks", "stamps", "progress"] {
+        project.in_app(&format!("check_{check}()"));
+    }
+    stop(&python);
+    runtime.shutdown_background();
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn python_sees_no_difference() {
-        let project = Project::on_rabbitmq(include_str!("apps/with_rust.py"));
-        let told = export(&project).stderr;
-        assert_eq!(told.matches("Not exported").count(), 1, "{told}");
-        assert!(told.contains("Not exported: task_routes: the router by_customer is Python code"), "{told}");
-
-        let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
-        let app =
-            app.broker(&project.broker).task(inc).task(pinned).task(sum).task(fail).task(replace).task(spin);
-        let app = app.build().unwrap();
-        assert_eq!(app.settings().consumed(), ["rust"]);
-        let runtime = Runtime::new().unwrap();
-        runtime.spawn(app.worker().run());
-        let python = project.worker(Program::Celeriac, &["-X", "rust", "--without-mingle"]);
-        for check in ["routes", "errbacks", "stamps", "progress"] {
-            project.in_app(&format!("check_{check}()"));
-        }
-        stop(&python);
-        runtime.shutdown_background();
-    }
 
     #[test]
     fn a_program_without_the_command_line_reads_the_variables() {

@@ -89,6 +89,38 @@ fn assert_has(text: &str, parts: &[&str]) {
     }
 }
 
+#[test]
+fn a_role_without_create_works_after_the_printed_sql() {
+    let mut site = Site::new(postgres());
+    site.set("SETUP", "app.conf.broker_transport_options = {'schema': 'Tasks-1'}");
+    let (hint, worker) = ("celeriac postgres migrate --sql", "worker -P solo");
+    assert_has(&site.run("postgres migrate", 1), &["the role may not create it", hint]);
+    assert_has(
+        &site.check(1),
+        &["error | schema | its schema Tasks-1 is not installed, and the role may not create it"],
+    );
+
+    let migrate = format!("postgres migrate -b {}", site.superuser());
+    assert_has(&site.run(&migrate, 0), &["Installed version 3 of the schema Tasks-1 in postgresql://"]);
+    assert_has(&site.run(worker, 1), &["permission denied for schema Tasks-1", hint]);
+    assert_has(&site.check(1), &["error | rights | the role lacks these permissions in Tasks-1: USAGE"]);
+
+    site.sql(r#"CREATE TABLE "Tasks-1".other ()"#);
+    site.server.script(&site.database, &site.run("postgres migrate --sql", 0));
+    let may_read = format!(r#"SELECT has_table_privilege('{}', '"Tasks-1".other', 'SELECT')"#, site.role);
+    assert_eq!(site.sql(&may_read), "f");
+    assert_has(&site.check(0), &["ok | schema | Tasks-1 has version 3", "ok | rights"]);
+    let running = site.project.worker(Program::Celeriac, &["-P", "solo"]);
+    assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
+    stop(&running);
+
+    site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 1 AS oldest_client"#);
+    assert_has(&site.run("postgres migrate", 0), &["Nothing to do", "has version 4"]);
+    site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 4 AS oldest_client"#);
+    assert_has(&site.run("postgres migrate", 1), &["has version 4, which is too new"]);
+    assert_has(&site.check(1), &["error | schema | its schema Tasks-1 has version 4, which is too new"]);
+}
+
 mod ci {
     use super::*;
 
@@ -112,38 +144,6 @@ mod ci {
 
         site.sql(&format!("REVOKE UPDATE ON celeriac.limit_flush FROM \"{}\"", site.role));
         assert_has(&site.run("check --timeout 60", 1), &["the role lacks UPDATE on limit_flush", hint]);
-    }
-
-    #[test]
-    fn a_role_without_create_works_after_the_printed_sql() {
-        let mut site = Site::new(postgres());
-        site.set("SETUP", "app.conf.broker_transport_options = {'schema': 'Tasks-1'}");
-        let (hint, worker) = ("celeriac postgres migrate --sql", "worker -P solo");
-        assert_has(&site.run("postgres migrate", 1), &["the role may not create it", hint]);
-        assert_has(
-            &site.check(1),
-            &["error | schema | its schema Tasks-1 is not installed, and the role may not create it"],
-        );
-
-        let migrate = format!("postgres migrate -b {}", site.superuser());
-        assert_has(&site.run(&migrate, 0), &["Installed version 3 of the schema Tasks-1 in postgresql://"]);
-        assert_has(&site.run(worker, 1), &["permission denied for schema Tasks-1", hint]);
-        assert_has(&site.check(1), &["error | rights | the role lacks these permissions in Tasks-1: USAGE"]);
-
-        site.sql(r#"CREATE TABLE "Tasks-1".other ()"#);
-        site.server.script(&site.database, &site.run("postgres migrate --sql", 0));
-        let may_read = format!(r#"SELECT has_table_privilege('{}', '"Tasks-1".other', 'SELECT')"#, site.role);
-        assert_eq!(site.sql(&may_read), "f");
-        assert_has(&site.check(0), &["ok | schema | Tasks-1 has version 3", "ok | rights"]);
-        let running = site.project.worker(Program::Celeriac, &["-P", "solo"]);
-        assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
-        stop(&running);
-
-        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 1 AS oldest_client"#);
-        assert_has(&site.run("postgres migrate", 0), &["Nothing to do", "has version 4"]);
-        site.sql(r#"CREATE OR REPLACE VIEW "Tasks-1".version AS SELECT 4 AS number, 4 AS oldest_client"#);
-        assert_has(&site.run("postgres migrate", 1), &["has version 4, which is too new"]);
-        assert_has(&site.check(1), &["error | schema | its schema Tasks-1 has version 4, which is too new"]);
     }
 }
 

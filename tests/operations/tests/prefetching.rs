@@ -272,6 +272,14 @@ fn consumers(project: &Project, queue: &str) -> usize {
     project.in_app(&count).trim().parse().unwrap()
 }
 
+#[test]
+fn a_busy_worker_leaves_long_tasks_to_a_new_one() {
+    for (kind, project) in [("classic", Project::on_rabbitmq(APP)), ("redis", Project::on_redis(APP))] {
+        let project = project.with("SETTINGS", r#"{"task_ignore_result": true}"#);
+        a_new_worker_gets_the_rest(&project, kind, &[]);
+    }
+}
+
 mod ci {
     use super::*;
 
@@ -288,13 +296,5 @@ mod ci {
         assert_eq!(consumers(&project, "celery"), 1);
         project.release("long");
         stop(&busy);
-    }
-
-    #[test]
-    fn a_busy_worker_leaves_long_tasks_to_a_new_one() {
-        for (kind, project) in [("classic", Project::on_rabbitmq(APP)), ("redis", Project::on_redis(APP))] {
-            let project = project.with("SETTINGS", r#"{"task_ignore_result": true}"#);
-            a_new_worker_gets_the_rest(&project, kind, &[]);
-        }
     }
 }

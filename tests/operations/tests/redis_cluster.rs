@@ -85,80 +85,77 @@ fn see_in_monitor(project: &Project, send: &str) {
     });
 }
 
+#[test]
+fn tasks_that_end_while_the_slot_moves_run_once() {
+    repeats_no_task(|cluster, project, _| {
+        std::thread::scope(|scope| {
+            let from = cluster.owner();
+            scope.spawn(|| cluster.move_keys(Duration::from_secs(4)));
+            let has_begun = || from.cli(&["CLUSTER", "NODES"]).contains("->-");
+            eventually(DEADLINE, "the move", || has_begun().then_some(()));
+            project.release("go");
+        });
+    });
+}
+
+/// The worker is frozen, so that it sees only the end of the move.
+#[test]
+fn tasks_that_outlast_a_quick_move_run_once() {
+    repeats_no_task(|cluster, project, worker| {
+        worker.signal(Signal::STOP);
+        cluster.move_keys(Duration::ZERO);
+        project.release("go");
+        worker.signal(Signal::CONT);
+    });
+}
+
+#[test]
+fn the_replica_of_a_killed_master_takes_over() {
+    the_replica_of_the_only_node_in_the_url_takes_over(Redis::kill);
+}
+
+#[test]
+fn a_server_without_patterns_needs_no_setting() {
+    let options = format!("--cluster-enabled yes --cluster-port {} --rename-command PSUBSCRIBE", free_port());
+    let node = Redis::start_with(&Vec::from_iter(options.split(' ').chain([""])));
+    node.cli(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    eventually(DEADLINE, "a cluster", || node.cli(&["CLUSTER", "INFO"]).contains("state:ok").then_some(()));
+    let project = on(&node);
+    let ours = project.worker(Program::Celeriac, &["-c", "1", "-n", "ours@h", "-E"]);
+    ours.wait_for_line("gossip: leading", DEADLINE);
+    let _theirs = project.worker(Program::Celery, &["-P", "solo", "-n", "theirs@h", "-Q", "other"]);
+    ours.wait_for_line("theirs@h", DEADLINE);
+    let script = "late = tax.apply_async([1], countdown=1)\n\
+                      print(sorted(app.control.inspect(timeout=100, limit=2).ping()))\n\
+                      app.control.revoke('gone', reply=True, timeout=100, limit=2)\n\
+                      print(repr(tax.apply_async([1], task_id='gone').get(timeout=100, propagate=False)), late.get(timeout=100))";
+    assert_eq!(project.in_app(script), "['ours@h', 'theirs@h']\nTaskRevokedError('revoked') 2");
+    see_in_monitor(&project, "tax.delay(1).get(timeout=100)");
+    assert!(!ours.log().contains("falling back"), "{}", ours.log());
+}
+
+#[test]
+fn workflows_countdowns_and_pings_work_on_both_workers() {
+    for program in WORKERS {
+        let project = with_own_tags(&celeriac_testkit::redis_cluster().url(""));
+        let worker = project.worker(program, &["-c", "2", "--without-mingle"]);
+        let script = "import asyncio, celeriac.aio\n\
+                          print(order().delay().get(timeout=100), tax.apply_async([1], countdown=0.2).get(timeout=100))\n\
+                          print(asyncio.run(celeriac.aio.wait(tax.delay(2))), len(app.control.ping(timeout=100, limit=1)))";
+        assert_eq!(project.in_app(script), "105 2\n3 1", "{}", worker.log());
+        if program == Program::Celeriac {
+            let stats = project.in_app("print(app.control.inspect(timeout=100, limit=1).stats())");
+            assert!(stats.contains("'redis_results': 'on'"), "{stats}");
+        }
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
-    fn workflows_countdowns_and_pings_work_on_both_workers() {
-        for program in WORKERS {
-            let project = with_own_tags(&celeriac_testkit::redis_cluster().url(""));
-            let worker = project.worker(program, &["-c", "2", "--without-mingle"]);
-            let script = "import asyncio, celeriac.aio\n\
-                          print(order().delay().get(timeout=100), tax.apply_async([1], countdown=0.2).get(timeout=100))\n\
-                          print(asyncio.run(celeriac.aio.wait(tax.delay(2))), len(app.control.ping(timeout=100, limit=1)))";
-            assert_eq!(project.in_app(script), "105 2\n3 1", "{}", worker.log());
-            if program == Program::Celeriac {
-                let stats = project.in_app("print(app.control.inspect(timeout=100, limit=1).stats())");
-                assert!(stats.contains("'redis_results': 'on'"), "{stats}");
-            }
-        }
-    }
-
-    #[test]
     fn a_moving_slot_refuses_no_send() {
         super::a_moving_slot_refuses_no_send(Program::Celeriac);
-    }
-
-    #[test]
-    fn tasks_that_end_while_the_slot_moves_run_once() {
-        repeats_no_task(|cluster, project, _| {
-            std::thread::scope(|scope| {
-                let from = cluster.owner();
-                scope.spawn(|| cluster.move_keys(Duration::from_secs(4)));
-                let has_begun = || from.cli(&["CLUSTER", "NODES"]).contains("->-");
-                eventually(DEADLINE, "the move", || has_begun().then_some(()));
-                project.release("go");
-            });
-        });
-    }
-
-    /// The worker is frozen, so that it sees only the end of the move.
-    #[test]
-    fn tasks_that_outlast_a_quick_move_run_once() {
-        repeats_no_task(|cluster, project, worker| {
-            worker.signal(Signal::STOP);
-            cluster.move_keys(Duration::ZERO);
-            project.release("go");
-            worker.signal(Signal::CONT);
-        });
-    }
-
-    #[test]
-    fn the_replica_of_a_killed_master_takes_over() {
-        the_replica_of_the_only_node_in_the_url_takes_over(Redis::kill);
-    }
-
-    #[test]
-    fn a_server_without_patterns_needs_no_setting() {
-        let options =
-            format!("--cluster-enabled yes --cluster-port {} --rename-command PSUBSCRIBE", free_port());
-        let node = Redis::start_with(&Vec::from_iter(options.split(' ').chain([""])));
-        node.cli(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
-        eventually(DEADLINE, "a cluster", || {
-            node.cli(&["CLUSTER", "INFO"]).contains("state:ok").then_some(())
-        });
-        let project = on(&node);
-        let ours = project.worker(Program::Celeriac, &["-c", "1", "-n", "ours@h", "-E"]);
-        ours.wait_for_line("gossip: leading", DEADLINE);
-        let _theirs = project.worker(Program::Celery, &["-P", "solo", "-n", "theirs@h", "-Q", "other"]);
-        ours.wait_for_line("theirs@h", DEADLINE);
-        let script = "late = tax.apply_async([1], countdown=1)\n\
-                      print(sorted(app.control.inspect(timeout=100, limit=2).ping()))\n\
-                      app.control.revoke('gone', reply=True, timeout=100, limit=2)\n\
-                      print(repr(tax.apply_async([1], task_id='gone').get(timeout=100, propagate=False)), late.get(timeout=100))";
-        assert_eq!(project.in_app(script), "['ours@h', 'theirs@h']\nTaskRevokedError('revoked') 2");
-        see_in_monitor(&project, "tax.delay(1).get(timeout=100)");
-        assert!(!ours.log().contains("falling back"), "{}", ours.log());
     }
 
     /// On one channel, a worker would hear its own questions, and every message for any other.

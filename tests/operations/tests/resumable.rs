@@ -92,23 +92,23 @@ fn a_task_is_handed_over_on_postgres() {
     site.assert_each_ran_once();
 }
 
+#[test]
+fn a_chord_notices_no_deploy_although_one_goes_back_to_celery() {
+    let projects = [Project::on_rabbitmq, Project::on_redis];
+    for (project, program) in projects.into_iter().zip([Program::Celeriac, Program::Celery]) {
+        let site = Exports::new(project, "", r#""max_retries": 0"#);
+        let first = site.worker();
+        let id = site.begin("chord([export.s('a') | echo.s(), echo.s(1)], echo.s())()");
+        let second = site.deploy(&first, || site.0.worker(program, &["-c", "1", "--without-mingle"]));
+        let _last = site.deploy(&second, || site.worker());
+        assert_eq!(site.finish(&id), r#"SUCCESS ["Decimal('1.10')", 1]"#);
+        site.assert_each_ran_once();
+        assert_eq!(site.0.notes("echo").len(), 3);
+    }
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn a_chord_notices_no_deploy_although_one_goes_back_to_celery() {
-        let projects = [Project::on_rabbitmq, Project::on_redis];
-        for (project, program) in projects.into_iter().zip([Program::Celeriac, Program::Celery]) {
-            let site = Exports::new(project, "", r#""max_retries": 0"#);
-            let first = site.worker();
-            let id = site.begin("chord([export.s('a') | echo.s(), echo.s(1)], echo.s())()");
-            let second = site.deploy(&first, || site.0.worker(program, &["-c", "1", "--without-mingle"]));
-            let _last = site.deploy(&second, || site.worker());
-            assert_eq!(site.finish(&id), r#"SUCCESS ["Decimal('1.10')", 1]"#);
-            site.assert_each_ran_once();
-            assert_eq!(site.0.notes("echo").len(), 3);
-        }
-    }
 
     #[test]
     fn a_store_that_cannot_serve_keeps_both_workers_from_starting() {

@@ -212,27 +212,27 @@ fn a_signal_during_the_fork_hooks_does_not_end_the_child() {
     );
 }
 
+#[test]
+fn in_the_other_pools() {
+    for pool in ["solo", "threads", "gevent", "eventlet"] {
+        compare(pool, "");
+    }
+}
+
+#[test]
+fn in_prefork() {
+    compare("prefork", "");
+    let manual = fs::read_to_string(workspace_root().join("docs/reference/processes.md")).unwrap();
+    for (row, _) in DIFFERENCES {
+        assert!(manual.contains(&format!("\n| {row} |")), "{row}");
+    }
+}
+
 mod ci {
     use super::*;
 
     #[test]
     fn the_frames_of_the_script_have_a_module_and_source() {
         walk_the_stack("$0 -A proj worker");
-    }
-
-    #[test]
-    fn in_prefork() {
-        compare("prefork", "");
-        let manual = fs::read_to_string(workspace_root().join("docs/reference/processes.md")).unwrap();
-        for (row, _) in DIFFERENCES {
-            assert!(manual.contains(&format!("\n| {row} |")), "{row}");
-        }
-    }
-
-    #[test]
-    fn in_the_other_pools() {
-        for pool in ["solo", "threads", "gevent", "eventlet"] {
-            compare(pool, "");
-        }
     }
 }

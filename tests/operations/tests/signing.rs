@@ -147,22 +147,22 @@ fn workers_of_two_exchanges_elect_one_winner() {
     assert!(decision.contains("node separate@h."), "{}", shared.log());
 }
 
+#[test]
+fn a_signed_worker_mingles_with_celerys_and_reads_its_events() {
+    let project = with_keys(Project::on_rabbitmq(APP));
+    let theirs = worker(&project, Program::Celery, &[("EVENTS", "auth")], &["-n", "theirs@h"]);
+    project.python("from proj import *; app.control.revoke('revoked'); ask('ping', 1)");
+    let ours = worker(&project, Program::Celeriac, &[("EVENTS", "auth")], &["-n", "ours@h"]);
+    // On a busy machine, the answer arrives after the start.
+    ours.wait_for_line("mingle: processing reply from theirs@h", DEADLINE);
+    let script = "from proj import *; print(app.control.inspect(['ours@h'], timeout=60).revoked())";
+    assert_eq!(project.python(script), "{'ours@h': ['revoked']}", "{}", ours.log());
+    ours.wait_for_line("theirs@h joined the party", DEADLINE);
+    theirs.wait_for_line("ours@h joined the party", DEADLINE);
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn a_signed_worker_mingles_with_celerys_and_reads_its_events() {
-        let project = with_keys(Project::on_rabbitmq(APP));
-        let theirs = worker(&project, Program::Celery, &[("EVENTS", "auth")], &["-n", "theirs@h"]);
-        project.python("from proj import *; app.control.revoke('revoked'); ask('ping', 1)");
-        let ours = worker(&project, Program::Celeriac, &[("EVENTS", "auth")], &["-n", "ours@h"]);
-        // On a busy machine, the answer arrives after the start.
-        ours.wait_for_line("mingle: processing reply from theirs@h", DEADLINE);
-        let script = "from proj import *; print(app.control.inspect(['ours@h'], timeout=60).revoked())";
-        assert_eq!(project.python(script), "{'ours@h': ['revoked']}", "{}", ours.log());
-        ours.wait_for_line("theirs@h joined the party", DEADLINE);
-        theirs.wait_for_line("ours@h joined the party", DEADLINE);
-    }
 
     #[test]
     fn tasks_are_checked_on_receipt_in_both_protocols() {

@@ -145,13 +145,13 @@ fn a_hard_time_limit_logs_where_the_task_was() {
     }
 }
 
+#[test]
+fn the_default_pool_shows_the_stack_of_each_task() {
+    check_pool(&Project::on_redis(APP), "prefork");
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn the_default_pool_shows_the_stack_of_each_task() {
-        check_pool(&Project::on_redis(APP), "prefork");
-    }
 
     #[test]
     fn a_question_starts_no_collection_that_deadlocks_the_task() {

@@ -56,11 +56,7 @@ fn rabbitmq_is_verified_unless_the_app_says_otherwise() {
     compare(&Project::on_rabbitmq(APP), "no host is named", "server_hostname to its name");
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn redis_is_verified_unless_the_app_says_otherwise() {
-        compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
-    }
+#[test]
+fn redis_is_verified_unless_the_app_says_otherwise() {
+    compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
 }

@@ -200,28 +200,24 @@ with app.producer_or_acquire() as used: used.connection.close()";
     });
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn it_holds_up_no_other_task_and_arrives_intact_with_its_workflow() {
-        on_servers(|project| {
-            let old = worker(&project, "old", "old");
-            project.send(
+#[test]
+fn it_holds_up_no_other_task_and_arrives_intact_with_its_workflow() {
+    on_servers(|project| {
+        let old = worker(&project, "old", "old");
+        project.send(
                 "from datetime import datetime, timedelta, timezone
 times = {'eta': datetime.now(timezone.utc) + timedelta(seconds=3), 'expires': datetime.now(timezone.utc) + timedelta(days=1)}
 note('sent', *(time.isoformat() for time in times.values()))
 for number in range(20): (call_new(number, **times) | old.s()).delay()
 old.delay('behind')",
             );
-            assert_eq!(project.wait_for_notes("old", 1), ["behind"]);
-            let _new = worker(&project, "new", "new");
-            project.wait_for_notes("old", 21);
-            let expected = |id| format!("{id} {}", project.notes("sent")[0]);
-            assert_eq!(BTreeSet::from_iter(project.notes("new")), (0..20).map(expected).collect());
-            assert_eq!((project.notes("new").len(), distinct(&project, "old")), (20, 21));
-            assert_eq!(old.log().matches(WAITS).count(), 1, "{}", old.log());
-            assert!(!old.log().contains("ERROR"), "{}", old.log());
-        });
-    }
+        assert_eq!(project.wait_for_notes("old", 1), ["behind"]);
+        let _new = worker(&project, "new", "new");
+        project.wait_for_notes("old", 21);
+        let expected = |id| format!("{id} {}", project.notes("sent")[0]);
+        assert_eq!(BTreeSet::from_iter(project.notes("new")), (0..20).map(expected).collect());
+        assert_eq!((project.notes("new").len(), distinct(&project, "old")), (20, 21));
+        assert_eq!(old.log().matches(WAITS).count(), 1, "{}", old.log());
+        assert!(!old.log().contains("ERROR"), "{}", old.log());
+    });
 }

@@ -164,6 +164,21 @@ fn a_message_that_is_too_large_fails_its_task_and_no_other() {
     }
 }
 
+#[test]
+fn a_worker_takes_no_task_until_its_tasks_can_send() {
+    let (server, mut project) = (Redis::start(), Project::on_redis(APP));
+    project.in_app("quiet.delay()");
+    set_password(&server, "new");
+    let url = server.url(0).replace("//", "//shop:old@");
+    project.dir.write("proj.py", format!("{APP}\napp.conf.broker_write_url = '{url}'"));
+    project.variables.insert("CELERY_BROKER_WRITE_URL", url);
+    let worker = Process::start(&project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle"));
+    worker.wait_for_line("Tasks cannot send", DEADLINE);
+    assert!(!worker.log().contains(" ready."));
+    set_password(&server, "old");
+    project.wait_for_notes("quiet", 1);
+}
+
 mod ci {
     use super::*;
 
@@ -210,20 +225,5 @@ mod ci {
     #[test]
     fn a_next_step_that_rabbitmq_has_not_confirmed_is_sent_again() {
         a_dropped_message_is_sent_again("step", "prefork");
-    }
-
-    #[test]
-    fn a_worker_takes_no_task_until_its_tasks_can_send() {
-        let (server, mut project) = (Redis::start(), Project::on_redis(APP));
-        project.in_app("quiet.delay()");
-        set_password(&server, "new");
-        let url = server.url(0).replace("//", "//shop:old@");
-        project.dir.write("proj.py", format!("{APP}\napp.conf.broker_write_url = '{url}'"));
-        project.variables.insert("CELERY_BROKER_WRITE_URL", url);
-        let worker = Process::start(&project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle"));
-        worker.wait_for_line("Tasks cannot send", DEADLINE);
-        assert!(!worker.log().contains(" ready."));
-        set_password(&server, "old");
-        project.wait_for_notes("quiet", 1);
     }
 }

@@ -32,7 +32,7 @@ pub const COMMON: &[Step] = &[
         "oldest-version",
         "unchanged apps with the oldest Celery",
         &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
-           a_class_with_a_file deferred_results::"],
+           a_class_with_a_file deferred_results:: kombu_on_postgres::"],
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("django", "Django's tasks on each version of Django 6, and in Wagtail", &["test --django"]),
@@ -82,7 +82,8 @@ pub const LONG: &[Step] = &[
         "clusters and unchanged apps on RabbitMQ 4",
         &[
             "test -E package(celeriac-amqp)&kind(test)",
-            "test cluster:: countdown:: hosted::features hosted::frameworks redis::chords report:: check:: \
+            "test cluster:: countdown:: neither_short_tasks countdowns_outlast_more_restarts \
+             hosted::features hosted::frameworks redis::chords report:: check:: \
              nodes_and_their_options results_messages_and_log_lines messages_are_those_of_celery \
              versions_and_apps_silence a_class_with_a_file",
         ],

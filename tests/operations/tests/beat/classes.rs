@@ -143,16 +143,12 @@ fn redbeat_keeps_its_own_lock() {
     assert!(count(&project.drain(), "often") > 0);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn django_celery_beat_sends_a_due_entry_of_beat_schedule_once() {
-        let project = on_redis(&format!("{DJANGO}add('hourly', 3600); add('often', 1)"));
-        project.in_app(&format!("{MIGRATE}PeriodicTask.objects.filter(name='often').delete()"));
-        let beat = project.beat(LEADING);
-        wait_for_sends(&beat, 2);
-        stop(&beat);
-        assert_eq!(count(&project.drain(), "hourly"), 1);
-    }
+#[test]
+fn django_celery_beat_sends_a_due_entry_of_beat_schedule_once() {
+    let project = on_redis(&format!("{DJANGO}add('hourly', 3600); add('often', 1)"));
+    project.in_app(&format!("{MIGRATE}PeriodicTask.objects.filter(name='often').delete()"));
+    let beat = project.beat(LEADING);
+    wait_for_sends(&beat, 2);
+    stop(&beat);
+    assert_eq!(count(&project.drain(), "hourly"), 1);
 }

@@ -132,22 +132,13 @@ def later(sender, **_):
     beat.wait_for_line("Sending due task late", DEADLINE);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn messages_are_those_of_celery() {
-        for project in [on_rabbitmq(ROUTED), on_redis(ROUTED)] {
-            let [celery, ours] = [Program::Celery, Program::Celeriac].map(|program| {
-                send_what_is_due(
-                    &project,
-                    program,
-                    &format!("-s {program:?}"),
-                    "Sending due task routed (tick)",
-                );
-                serde_json::from_str::<Value>(&project.in_app(SHOW)).unwrap()
-            });
-            assert_eq!(ours, celery);
-        }
+#[test]
+fn messages_are_those_of_celery() {
+    for project in [on_rabbitmq(ROUTED), on_redis(ROUTED)] {
+        let [celery, ours] = [Program::Celery, Program::Celeriac].map(|program| {
+            send_what_is_due(&project, program, &format!("-s {program:?}"), "Sending due task routed (tick)");
+            serde_json::from_str::<Value>(&project.in_app(SHOW)).unwrap()
+        });
+        assert_eq!(ours, celery);
     }
 }

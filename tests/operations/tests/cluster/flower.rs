@@ -85,27 +85,23 @@ fn shows_it_and_its_buttons_work() {
     });
 }
 
-mod ci {
-    use super::*;
-
-    /// Flower waits only a second for the replies to most other buttons.
-    #[test]
-    fn shows_a_worker_and_its_task_and_shuts_it_down() {
-        let vhost = rabbitmq().vhost();
-        let flower = Flower::start(&vhost.url());
-        let process = ours(&vhost, "w1", &["-E"]);
-        eventually(DEADLINE, "its heartbeat", || {
-            (flower.get("workers?status=true").1[WORKER] == true).then_some(())
-        });
-        eventually(DEADLINE, "its pool", || {
-            (worker(&flower)?["stats"]["pool"]["max-concurrency"] == 2).then_some(())
-        });
-        let id = python(&vhost, "print(app.send_task('tasks.add', (1, 2)).id)");
-        eventually(DEADLINE, "its task", || {
-            let task = flower.get(&format!("task/info/{}", id.trim())).1;
-            (task["state"] == "SUCCESS" && task["worker"] == WORKER && task["result"] == "3").then_some(())
-        });
-        says(&flower, &format!("worker/shutdown/{WORKER}"), &[]);
-        assert_eq!(process.wait(DEADLINE).code(), Some(0), "{}", process.log());
-    }
+/// Flower waits only a second for the replies to most other buttons.
+#[test]
+fn shows_a_worker_and_its_task_and_shuts_it_down() {
+    let vhost = rabbitmq().vhost();
+    let flower = Flower::start(&vhost.url());
+    let process = ours(&vhost, "w1", &["-E"]);
+    eventually(DEADLINE, "its heartbeat", || {
+        (flower.get("workers?status=true").1[WORKER] == true).then_some(())
+    });
+    eventually(DEADLINE, "its pool", || {
+        (worker(&flower)?["stats"]["pool"]["max-concurrency"] == 2).then_some(())
+    });
+    let id = python(&vhost, "print(app.send_task('tasks.add', (1, 2)).id)");
+    eventually(DEADLINE, "its task", || {
+        let task = flower.get(&format!("task/info/{}", id.trim())).1;
+        (task["state"] == "SUCCESS" && task["worker"] == WORKER && task["result"] == "3").then_some(())
+    });
+    says(&flower, &format!("worker/shutdown/{WORKER}"), &[]);
+    assert_eq!(process.wait(DEADLINE).code(), Some(0), "{}", process.log());
 }

@@ -321,71 +321,57 @@ fn a_command_of_this_name_in_a_package_takes_precedence() {
     assert!(code == 0 && out.ends_with("\nReady: 1 warning.\n"), "{out}");
 }
 
-mod ci {
-    use super::*;
+#[test]
+fn redis_stays_as_it_is_and_missing_rights_are_named() {
+    let (app, server) = (App::new(), Redis::start());
+    let rules = documented("ACL SETUSER worker").join(" ");
+    let set_user = |rules: &str| {
+        let words = ["ACL", "SETUSER", "worker"].into_iter().chain(rules.split_whitespace());
+        assert_eq!(server.cli(&words.collect::<Vec<_>>()).trim(), "OK");
+    };
+    set_user(&format!("on >s3cret {rules}"));
+    let url = server.url(0).replace("//", "//worker:s3cret@");
+    let globals = format!("-b {url} --result-backend {url}");
+    Python::find().run(SEND, &[&server.url(0)], &[]);
+    let state = || {
+        let changes = server.cli(&["INFO", "persistence"]);
+        let changes = changes.lines().find(|line| line.starts_with("rdb_changes")).unwrap().to_owned();
+        (changes, server.cli(&["LRANGE", "celery", "0", "-1"]))
+    };
+    let before = state();
 
-    #[test]
-    fn redis_stays_as_it_is_and_missing_rights_are_named() {
-        let (app, server) = (App::new(), Redis::start());
-        let rules = documented("ACL SETUSER worker").join(" ");
-        let set_user = |rules: &str| {
-            let words = ["ACL", "SETUSER", "worker"].into_iter().chain(rules.split_whitespace());
-            assert_eq!(server.cli(&words.collect::<Vec<_>>()).trim(), "OK");
-        };
-        set_user(&format!("on >s3cret {rules}"));
-        let url = server.url(0).replace("//", "//worker:s3cret@");
-        let globals = format!("-b {url} --result-backend {url}");
-        Python::find().run(SEND, &[&server.url(0)], &[]);
-        let state = || {
-            let changes = server.cli(&["INFO", "persistence"]);
-            let changes = changes.lines().find(|line| line.starts_with("rdb_changes")).unwrap().to_owned();
-            (changes, server.cli(&["LRANGE", "celery", "0", "-1"]))
-        };
-        let before = state();
+    let (code, out) = app
+        .run("", &format!("{globals} check --timeout 60 --strict --purge -E -f log --pidfile pid -S state"));
+    assert!(
+        code == 0 && out.contains("queue celery: 3 messages waiting") && out.ends_with("\nReady.\n"),
+        "{out}"
+    );
+    assert!(out.contains("log_line, lookups, publishing, redis_results, repr\n"), "{out}");
+    assert_eq!(fs::read_dir(app.0.dir.path()).unwrap().count(), 1, "no log, pidfile or state");
 
-        let (code, out) = app.run(
-            "",
-            &format!("{globals} check --timeout 60 --strict --purge -E -f log --pidfile pid -S state"),
-        );
-        assert!(
-            code == 0 && out.contains("queue celery: 3 messages waiting") && out.ends_with("\nReady.\n"),
-            "{out}"
-        );
-        assert!(out.contains("log_line, lookups, publishing, redis_results, repr\n"), "{out}");
-        assert_eq!(fs::read_dir(app.0.dir.path()).unwrap().count(), 1, "no log, pidfile or state");
+    set_user("-ltrim -setex resetchannels &/0.celeryev/* &/0.celeryev/worker.* &celery-task*");
+    app.check("", &globals, "--without-mingle").expect(
+        1,
+        &[
+            "error broker rights: the user lacks these permissions: +ltrim",
+            "error broker remote control: the user lacks these permissions: +subscribe &/0.celery.pidbox",
+            "warning broker cluster: ",
+            "error result_store results: the user lacks these permissions: +setex",
+        ],
+    );
+    // The usual categories lack TIME. The advice is that of the migration guide, and it suffices.
+    set_user("allchannels -@all +@read +@write +@connection +@pubsub +@transaction +@scripting -@dangerous");
+    let line = "ACL SETUSER worker +time";
+    let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
+    assert!(code == 1 && out.contains(&format!("{line}\n")), "{out}");
+    assert!(fs::read_to_string(workspace_root().join("docs/guides/migration.md")).unwrap().contains(line));
+    set_user("+time");
+    let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
+    assert_eq!(code, 0, "{out}");
 
-        set_user("-ltrim -setex resetchannels &/0.celeryev/* &/0.celeryev/worker.* &celery-task*");
-        app.check("", &globals, "--without-mingle").expect(
-            1,
-            &[
-                "error broker rights: the user lacks these permissions: +ltrim",
-                "error broker remote control: the user lacks these permissions: +subscribe &/0.celery.pidbox",
-                "warning broker cluster: ",
-                "error result_store results: the user lacks these permissions: +setex",
-            ],
-        );
-        // The usual categories lack TIME. The advice is that of the migration guide, and it suffices.
-        set_user(
-            "allchannels -@all +@read +@write +@connection +@pubsub +@transaction +@scripting -@dangerous",
-        );
-        let line = "ACL SETUSER worker +time";
-        let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
-        assert!(code == 1 && out.contains(&format!("{line}\n")), "{out}");
-        assert!(
-            fs::read_to_string(workspace_root().join("docs/guides/migration.md")).unwrap().contains(line)
-        );
-        set_user("+time");
-        let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
-        assert_eq!(code, 0, "{out}");
-
-        let wrong = globals.replace("s3cret", "s3cret-not");
-        app.check("", &wrong, "")
-            .expect(1, &["error broker connection: ", "error result_store connection: "]);
-        assert_eq!(state(), before);
-        let calls = server.cli(&["INFO", "commandstats"]);
-        assert!(
-            calls.lines().all(|line| !line.contains("publish:") || line.contains(":calls=0,")),
-            "{calls}"
-        );
-    }
+    let wrong = globals.replace("s3cret", "s3cret-not");
+    app.check("", &wrong, "").expect(1, &["error broker connection: ", "error result_store connection: "]);
+    assert_eq!(state(), before);
+    let calls = server.cli(&["INFO", "commandstats"]);
+    assert!(calls.lines().all(|line| !line.contains("publish:") || line.contains(":calls=0,")), "{calls}");
 }

@@ -20,6 +20,22 @@ fn remembered(hello: &Project, variable: (&str, &str)) -> Vec<String> {
     shown["w1@here"].as_array().unwrap().iter().map(|id| id.as_str().unwrap().to_owned()).collect()
 }
 
+#[test]
+fn what_cannot_be_reached_is_told_with_what_to_do() {
+    let hello = Project::on_sqlite("");
+    for (args, says, advice) in [
+        (&["-b", "amqp://localhost:1//", "status"][..], "localhost:1//: Connection refused", "-b URL"),
+        (&["-b", "redis://localhost:1", "call", "tasks.add"], "Connection refused", "-b URL"),
+        (&["--result-backend", "", "result", "x"], "No result backend", "--result-backend URL"),
+        (&["--result-backend", "redis://localhost:1", "result", "x"], "redis", "--result-backend URL"),
+    ] {
+        let ended = hello.run(Program::Hello, args);
+        let code = if args.contains(&"status") { 69 } else { 1 };
+        assert_eq!(ended.code, Some(code), "{args:?}: {ended:?}");
+        assert!(ended.stderr.contains(says) && ended.stderr.contains(advice), "{args:?}: {ended:?}");
+    }
+}
+
 mod ci {
     use super::*;
 
@@ -47,22 +63,6 @@ mod ci {
             let ended = hello.run(Program::Hello, args);
             assert_eq!(ended.code, Some(2), "{args:?}: {ended:?}");
             assert!(ended.stderr.contains(says), "{args:?}: {}", ended.stderr);
-        }
-    }
-
-    #[test]
-    fn what_cannot_be_reached_is_told_with_what_to_do() {
-        let hello = Project::on_sqlite("");
-        for (args, says, advice) in [
-            (&["-b", "amqp://localhost:1//", "status"][..], "localhost:1//: Connection refused", "-b URL"),
-            (&["-b", "redis://localhost:1", "call", "tasks.add"], "Connection refused", "-b URL"),
-            (&["--result-backend", "", "result", "x"], "No result backend", "--result-backend URL"),
-            (&["--result-backend", "redis://localhost:1", "result", "x"], "redis", "--result-backend URL"),
-        ] {
-            let ended = hello.run(Program::Hello, args);
-            let code = if args.contains(&"status") { 69 } else { 1 };
-            assert_eq!(ended.code, Some(code), "{args:?}: {ended:?}");
-            assert!(ended.stderr.contains(says) && ended.stderr.contains(advice), "{args:?}: {ended:?}");
         }
     }
 

@@ -77,9 +77,7 @@ fn an_early_task_that_fails_after_the_reconnect_runs_again() {
     });
 }
 
-mod ci {
-    #[test]
-    fn an_early_step_sends_a_lost_step_again() {
-        super::check_that_the_chain_ends("prefork", "return");
-    }
+#[test]
+fn an_early_step_sends_a_lost_step_again() {
+    check_that_the_chain_ends("prefork", "return");
 }

@@ -114,19 +114,14 @@ fn a_wrong_value_is_refused() {
     }
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn a_redelivery_does_not_wait_for_the_first_run() {
-        for project in [Project::on_rabbitmq(&crate::dead_workers::confirming(true)), Project::on_redis(APP)]
-        {
-            let mut project = project.with("CELERIAC_DELIVERY", "celery");
-            let (_worker, proxy) = project.twin_behind_proxy("2");
-            project.in_app("late.delay('task')");
-            project.wait_for_notes("task", 1);
-            proxy.cut();
-            assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
-        }
+#[test]
+fn a_redelivery_does_not_wait_for_the_first_run() {
+    for project in [Project::on_rabbitmq(&crate::dead_workers::confirming(true)), Project::on_redis(APP)] {
+        let mut project = project.with("CELERIAC_DELIVERY", "celery");
+        let (_worker, proxy) = project.twin_behind_proxy("2");
+        project.in_app("late.delay('task')");
+        project.wait_for_notes("task", 1);
+        proxy.cut();
+        assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
     }
 }

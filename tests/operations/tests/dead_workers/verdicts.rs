@@ -126,22 +126,22 @@ fn errbacks_and_bodies_that_may_have_been_sent_are_not_sent_again() {
     assert_eq!([project.notes("task"), project.notes("steps")], [["began"], ["2"]]);
 }
 
+#[test]
+fn a_cold_shutdown_and_the_death_of_the_main_process_leave_no_task_open() {
+    let project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "0");
+    for (name, signal) in [("cold", Signal::QUIT), ("main", Signal::KILL)] {
+        let worker = project.twin("1");
+        project.in_app(&format!("early.apply_async([{name:?}], task_id={name:?})"));
+        project.wait_for_notes(name, 1);
+        end(&worker, &[signal]);
+    }
+    let next = project.twin("1");
+    assert_eq!([project.outcome("cold"), project.outcome("main")], [LOST; 2]);
+    stop(&next);
+}
+
 mod ci {
     use super::*;
-
-    #[test]
-    fn a_cold_shutdown_and_the_death_of_the_main_process_leave_no_task_open() {
-        let project = Project::on_rabbitmq(APP).with("CELERIAC_LOST_AFTER", "0");
-        for (name, signal) in [("cold", Signal::QUIT), ("main", Signal::KILL)] {
-            let worker = project.twin("1");
-            project.in_app(&format!("early.apply_async([{name:?}], task_id={name:?})"));
-            project.wait_for_notes(name, 1);
-            end(&worker, &[signal]);
-        }
-        let next = project.twin("1");
-        assert_eq!([project.outcome("cold"), project.outcome("main")], [LOST; 2]);
-        stop(&next);
-    }
 
     #[test]
     fn a_worker_in_rust_fails_the_tasks_and_the_chord_of_a_killed_one() {

@@ -73,11 +73,7 @@ fn one_whose_replacement_waits_in_the_queue_does_not_fail() {
     assert_eq!(project.outcome(&id), "SUCCESS str");
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn a_task_that_kills_its_worker_at_once_fails() {
-        fails_with_its_chord(&Project::on_redis(APP), "SIGKILL");
-    }
+#[test]
+fn a_task_that_kills_its_worker_at_once_fails() {
+    fails_with_its_chord(&Project::on_redis(APP), "SIGKILL");
 }

@@ -106,6 +106,24 @@ fn the_count_after_a_lost_connection_is_as_with_celery() {
     }
 }
 
+#[test]
+fn countdowns_outlast_more_restarts_than_their_delivery_limit() {
+    let queue = r#"{"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1}}}"#;
+    let settings = format!(
+        r#"{{"task_queues": {queue}, "task_default_exchange_type": "direct", "broker_transport_options": {{"confirm_publish": true}}}}"#
+    );
+    let project = Project::on_rabbitmq(APP).with("SETTINGS", settings);
+    project.send("for number in range(12): quick.apply_async([number], countdown=86400)");
+    for _ in 0..3 {
+        let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
+        wait_until_received(&holder, 12);
+        stop(&holder);
+    }
+    let length =
+        "with app.connection() as used: print(used.default_channel.queue_declare('celery', passive=True)[1])";
+    celeriac_testkit::eventually(DEADLINE, "each once", || (project.in_app(length) == "12").then_some(()));
+}
+
 mod ci {
     use super::*;
 
@@ -123,24 +141,5 @@ mod ci {
         let expected: Vec<_> = (20..30).map(|number| format!("{number} busy@h False")).collect();
         assert_eq!(project.wait_for_notes("long", 10), expected);
         stop(&busy);
-    }
-
-    #[test]
-    fn countdowns_outlast_more_restarts_than_their_delivery_limit() {
-        let queue = r#"{"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 1}}}"#;
-        let settings = format!(
-            r#"{{"task_queues": {queue}, "task_default_exchange_type": "direct", "broker_transport_options": {{"confirm_publish": true}}}}"#
-        );
-        let project = Project::on_rabbitmq(APP).with("SETTINGS", settings);
-        project.send("for number in range(12): quick.apply_async([number], countdown=86400)");
-        for _ in 0..3 {
-            let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
-            wait_until_received(&holder, 12);
-            stop(&holder);
-        }
-        let length = "with app.connection() as used: print(used.default_channel.queue_declare('celery', passive=True)[1])";
-        celeriac_testkit::eventually(DEADLINE, "each once", || {
-            (project.in_app(length) == "12").then_some(())
-        });
     }
 }

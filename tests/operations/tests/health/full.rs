@@ -37,9 +37,7 @@ fn a_redis_that_is_full_of_tasks_is_drained() {
     assert_eq!(project.in_app("print(outcome('last'))"), "0");
 }
 
-mod ci {
-    #[test]
-    fn tasks_wait_for_room_in_a_full_redis() {
-        super::tasks_wait_for_room("celery", "prefork");
-    }
+#[test]
+fn tasks_wait_for_room_in_a_full_redis() {
+    tasks_wait_for_room("celery", "prefork");
 }

@@ -50,23 +50,19 @@ fn a_worker_that_has_lost_its_permit_sends_no_next_step() {
     stop(&other);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn equal_calls_that_wait_together_run_once() {
-        let project = on_postgres();
-        project.send(
-            "for number in range(3):
+#[test]
+fn equal_calls_that_wait_together_run_once() {
+    let project = on_postgres();
+    project.send(
+        "for number in range(3):
     once.apply_async([f'once{number}'], task_id=f'once{number}', countdown=3 if number == 2 else None)
     for _ in range(10): collect.delay()",
-        );
-        let worker = project.limited_worker("only", "1");
-        let outcomes = project.in_app("print(*{outcome(app.AsyncResult(id)) for id in ('once1', 'once2')})");
-        assert_eq!(outcomes, "TaskRevokedError('duplicate of once0')");
-        project.wait_for_store(0, 0);
-        assert_eq!(project.in_app("print(outcome(once.delay('later')))"), "'later'");
-        assert_eq!(project.started(2), "once0 later");
-        stop(&worker);
-    }
+    );
+    let worker = project.limited_worker("only", "1");
+    let outcomes = project.in_app("print(*{outcome(app.AsyncResult(id)) for id in ('once1', 'once2')})");
+    assert_eq!(outcomes, "TaskRevokedError('duplicate of once0')");
+    project.wait_for_store(0, 0);
+    assert_eq!(project.in_app("print(outcome(once.delay('later')))"), "'later'");
+    assert_eq!(project.started(2), "once0 later");
+    stop(&worker);
 }

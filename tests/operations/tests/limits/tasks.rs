@@ -322,49 +322,76 @@ print(outcome(send('sync', 'x', 'a')), outcome(send('sync', 'x', 'b')), outcome(
     stop(&python);
 }
 
-mod ci {
-    use super::*;
+#[test]
+fn a_key_runs_in_order_and_its_backlog_delays_nobody() {
+    on_each(|project| {
+        let first = project.limited_worker("first", "2");
+        project.send(
+            "for n in range(300): sync.delay(f'a{n}', waits=n == 0)\nsync.delay('b', 'b')\nplain.delay('p')",
+        );
+        let mut started = project.wait_for_notes("started", 3);
+        started.sort();
+        assert_eq!(started, ["a0", "b", "p"]);
+        let second = project.limited_worker("second", "2");
+        project.wait_for_store(1, 299);
+        project.release("a0");
+        let all: Vec<_> = (0..300).map(|number| format!("a{number}")).collect();
+        for file in ["started", "ended"] {
+            let mut notes = project.wait_for_notes(file, 302);
+            notes.retain(|note| note.starts_with('a'));
+            assert_eq!(notes, all);
+        }
+        assert!(project.notes("times").iter().all(|note| note.ends_with(" 0")), "waiting is no retry");
+        [first, second].iter().for_each(stop);
+        assert_eq!(project.keys("")["key_count"], 0);
+    });
+}
 
-    #[test]
-    fn a_key_runs_in_order_and_its_backlog_delays_nobody() {
-        on_each(|project| {
-            let first = project.limited_worker("first", "2");
-            project.send(
-                "for n in range(300): sync.delay(f'a{n}', waits=n == 0)\nsync.delay('b', 'b')\nplain.delay('p')",
-            );
-            let mut started = project.wait_for_notes("started", 3);
-            started.sort();
-            assert_eq!(started, ["a0", "b", "p"]);
-            let second = project.limited_worker("second", "2");
-            project.wait_for_store(1, 299);
-            project.release("a0");
-            let all: Vec<_> = (0..300).map(|number| format!("a{number}")).collect();
-            for file in ["started", "ended"] {
-                let mut notes = project.wait_for_notes(file, 302);
-                notes.retain(|note| note.starts_with('a'));
-                assert_eq!(notes, all);
-            }
-            assert!(project.notes("times").iter().all(|note| note.ends_with(" 0")), "waiting is no retry");
-            [first, second].iter().for_each(stop);
-            assert_eq!(project.keys("")["key_count"], 0);
-        });
-    }
+#[test]
+fn a_duplicate_names_the_task_that_runs_and_no_chord_hangs() {
+    on_each(|project| {
+        let worker = project.limited_worker("only", "2");
+        project.in_app("once.apply_async(['first'], {'waits': True}, task_id='first')");
+        project.started(1);
+        let outcomes = project.in_app(
+            "print(outcome(once.delay('other', 'j')), outcome(once.delay('second')), sep='\\n')
+print(outcome(chain(once.s('step'), collect.s())()))
+for part in once.s('part'), once.s('step') | collect.s():
+    body = chord([part, plain.s('beside')], collect.s())()
+    print(outcome(app.AsyncResult(body.id)))",
+        );
+        let (other, dropped) = outcomes.split_once('\n').unwrap();
+        assert_eq!(other, "'other'");
+        assert!(dropped.starts_with("TaskRevokedError('duplicate of first')\n"), "{dropped}");
+        assert_eq!(
+            dropped.lines().filter(|line| line.contains("duplicate of first")).count(),
+            4,
+            "{dropped}"
+        );
+        project.release("first");
+        project.wait_for_store(0, 0);
+        assert_eq!(project.in_app("print(outcome(once.delay('third')))"), "'third'");
+        stop(&worker);
+    });
+}
 
-    #[test]
-    fn the_store_deletes_the_row_of_a_broker_in_its_database() {
-        let project = crate::limits::on_postgres();
-        let worker = project.limited_worker("only", "1");
-        let sql = |statements| {
-            celeriac_testkit::postgres().sql(project.broker.rsplit('/').next().unwrap(), statements)
-        };
-        sql("CREATE TABLE deletion (query text);
+#[test]
+fn the_store_deletes_the_row_of_a_broker_in_its_database() {
+    let project = crate::limits::on_postgres();
+    let worker = project.limited_worker("only", "1");
+    let sql =
+        |statements| celeriac_testkit::postgres().sql(project.broker.rsplit('/').next().unwrap(), statements);
+    sql("CREATE TABLE deletion (query text);
              CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
                  'BEGIN INSERT INTO deletion VALUES (current_query()); RETURN OLD; END';
              CREATE TRIGGER note AFTER DELETE ON celeriac.message FOR EACH ROW WHEN (OLD.task_id = 'moved') EXECUTE FUNCTION note()");
-        project.in_app("sync.apply_async(['a0'], task_id='moved').get(timeout=100)");
-        assert_eq!(sql("SELECT query ~ 'limit_exchange' FROM deletion"), "t");
-        stop(&worker);
-    }
+    project.in_app("sync.apply_async(['a0'], task_id='moved').get(timeout=100)");
+    assert_eq!(sql("SELECT query ~ 'limit_exchange' FROM deletion"), "t");
+    stop(&worker);
+}
+
+mod ci {
+    use super::*;
 
     #[test]
     fn a_rate_holds_across_workers_and_for_tasks_with_an_eta() {
@@ -380,33 +407,5 @@ mod ci {
             assert!(start - sent >= 2.0 + 0.2 * number as f64, "{sent}: {starts:?}");
         }
         workers.iter().for_each(stop);
-    }
-
-    #[test]
-    fn a_duplicate_names_the_task_that_runs_and_no_chord_hangs() {
-        on_each(|project| {
-            let worker = project.limited_worker("only", "2");
-            project.in_app("once.apply_async(['first'], {'waits': True}, task_id='first')");
-            project.started(1);
-            let outcomes = project.in_app(
-                "print(outcome(once.delay('other', 'j')), outcome(once.delay('second')), sep='\\n')
-print(outcome(chain(once.s('step'), collect.s())()))
-for part in once.s('part'), once.s('step') | collect.s():
-    body = chord([part, plain.s('beside')], collect.s())()
-    print(outcome(app.AsyncResult(body.id)))",
-            );
-            let (other, dropped) = outcomes.split_once('\n').unwrap();
-            assert_eq!(other, "'other'");
-            assert!(dropped.starts_with("TaskRevokedError('duplicate of first')\n"), "{dropped}");
-            assert_eq!(
-                dropped.lines().filter(|line| line.contains("duplicate of first")).count(),
-                4,
-                "{dropped}"
-            );
-            project.release("first");
-            project.wait_for_store(0, 0);
-            assert_eq!(project.in_app("print(outcome(once.delay('third')))"), "'third'");
-            stop(&worker);
-        });
     }
 }

@@ -37,11 +37,7 @@ fn the_filters_of_the_app_apply_and_its_output_stays_the_same() {
     check(Project::on_redis(APP), &["masked"]);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn the_last_line_before_a_crash_or_a_time_limit_is_kept() {
-        check(Project::on_redis(APP), &["last_words"]);
-    }
+#[test]
+fn the_last_line_before_a_crash_or_a_time_limit_is_kept() {
+    check(Project::on_redis(APP), &["last_words"]);
 }

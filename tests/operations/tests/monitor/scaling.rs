@@ -61,11 +61,7 @@ fn the_sample_is_missing_while_the_broker_is_away() {
     check(&project, "broker_away", "");
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn long_tasks_scale_from_zero_and_back_on_sqlite() {
-        check(&on_sqlite(), "from_zero_and_back", "");
-    }
+#[test]
+fn long_tasks_scale_from_zero_and_back_on_sqlite() {
+    check(&on_sqlite(), "from_zero_and_back", "");
 }

@@ -72,22 +72,18 @@ fn threads_beyond_their_time_limit_come_to_keep_their_slots() {
     assert_eq!(rust.log().matches("Hard time limit").count(), 2, "{}", rust.log());
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn callers_need_no_change() {
-        let project = Project::on_redis(APP);
-        export(&project);
-        let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
-        let app = app.task(half).task(echo).task(parse).task(fail).task(fail_often).task(hang).task(once);
-        let (app, runtime) = (app.build().unwrap(), Runtime::new().unwrap());
-        let mut settings = app.settings().clone();
-        (settings.consume_from, settings.exclude_queues) = (vec!["rust".to_owned()], Vec::new());
-        runtime.spawn(app.worker_with(settings).run());
-        let python = project.worker(Program::Celeriac, &["-c", "1", "-n", "python@test", "--without-mingle"]);
-        project.in_app("check_foreign(), check_maps(), check_options(), check_values()");
-        stop(&python);
-        runtime.shutdown_background();
-    }
+#[test]
+fn callers_need_no_change() {
+    let project = Project::on_redis(APP);
+    export(&project);
+    let app = App::builder("moved").config_file(project.folder.join("celeriac.json")).unwrap();
+    let app = app.task(half).task(echo).task(parse).task(fail).task(fail_often).task(hang).task(once);
+    let (app, runtime) = (app.build().unwrap(), Runtime::new().unwrap());
+    let mut settings = app.settings().clone();
+    (settings.consume_from, settings.exclude_queues) = (vec!["rust".to_owned()], Vec::new());
+    runtime.spawn(app.worker_with(settings).run());
+    let python = project.worker(Program::Celeriac, &["-c", "1", "-n", "python@test", "--without-mingle"]);
+    project.in_app("check_foreign(), check_maps(), check_options(), check_values()");
+    stop(&python);
+    runtime.shutdown_background();
 }

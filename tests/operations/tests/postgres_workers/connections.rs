@@ -73,23 +73,19 @@ fn a_worker_has_two_with_health_checks_failed_tasks_and_as_the_judge() {
     }
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn a_cut_neither_repeats_nor_loses_a_running_late_task() {
-        let mut project = Project::on_postgres(APP);
-        let (cut_off, proxy) = worker_behind_proxy(&mut project);
-        project.in_app("send('task', task='late')");
-        project.wait_for_notes("task", 1);
-        let other = worker(&project, "other@h");
-        cut(&cut_off, &proxy);
-        // It would wait behind a redelivery.
-        project.in_app("send('next'); ended('next')");
-        project.release("task");
-        wait_for_no_tasks(&project);
-        [&cut_off, &other].into_iter().for_each(stop);
-        assert_eq!(project.notes("task"), ["began", "ended"]);
-        assert_eq!(project.in_app("print(ended('task'))"), "SUCCESS");
-    }
+#[test]
+fn a_cut_neither_repeats_nor_loses_a_running_late_task() {
+    let mut project = Project::on_postgres(APP);
+    let (cut_off, proxy) = worker_behind_proxy(&mut project);
+    project.in_app("send('task', task='late')");
+    project.wait_for_notes("task", 1);
+    let other = worker(&project, "other@h");
+    cut(&cut_off, &proxy);
+    // It would wait behind a redelivery.
+    project.in_app("send('next'); ended('next')");
+    project.release("task");
+    wait_for_no_tasks(&project);
+    [&cut_off, &other].into_iter().for_each(stop);
+    assert_eq!(project.notes("task"), ["began", "ended"]);
+    assert_eq!(project.in_app("print(ended('task'))"), "SUCCESS");
 }

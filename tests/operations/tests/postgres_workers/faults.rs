@@ -107,11 +107,7 @@ fn rust_behind_pgbouncer() {
     play_seeds(Program::Hello, Route::PgBouncer);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn each_step_is_sent_once() {
-        play(1, 200, Program::Celeriac, Route::Direct);
-    }
+#[test]
+fn each_step_is_sent_once() {
+    play(1, 200, Program::Celeriac, Route::Direct);
 }

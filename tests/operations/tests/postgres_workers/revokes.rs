@@ -98,11 +98,7 @@ fn a_revoke_that_the_broker_refuses_is_an_error_and_still_reaches_the_workers() 
     worker.wait_for_line("Tasks flagged as revoked: unwanted", DEADLINE);
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn ids_stamps_and_countdowns_are_revoked_without_a_worker() {
-        revoke_without_a_worker(&Project::on_postgres(APP), &[]);
-    }
+#[test]
+fn ids_stamps_and_countdowns_are_revoked_without_a_worker() {
+    revoke_without_a_worker(&Project::on_postgres(APP), &[]);
 }

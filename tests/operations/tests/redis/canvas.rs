@@ -184,15 +184,11 @@ fn wait_while_it_works<T: PartialEq>(progress: impl Fn() -> T, is_idle: impl Fn(
     }
 }
 
-mod ci {
-    use super::*;
-
-    #[test]
-    fn the_examples_of_the_canvas_guide_end_as_on_celery() {
-        let (cases, promised) = cases::guide();
-        for (case, promised) in cases.iter().zip(promised) {
-            assert_eq!(Outcome::expected(case).end, promised, "{}", case.workflow);
-        }
-        assert_eq!(compare(&cases), cases.len());
+#[test]
+fn the_examples_of_the_canvas_guide_end_as_on_celery() {
+    let (cases, promised) = cases::guide();
+    for (case, promised) in cases.iter().zip(promised) {
+        assert_eq!(Outcome::expected(case).end, promised, "{}", case.workflow);
     }
+    assert_eq!(compare(&cases), cases.len());
 }

@@ -1,6 +1,6 @@
 //! Chords that Python clients send. Python workers and those of celeriac run their headers and bodies.
 
-use celeriac_testkit::{Process, Signal};
+use celeriac_testkit::{Process, Signal, eventually};
 
 use crate::project::{DEADLINE, Program, Project};
 
@@ -37,11 +37,30 @@ def die(**_):
     let mut project = Project::on_redis(&app).with("SETTINGS", &settings);
     project.send("chord([quick.s(1), quick.s(2)], body.s()).delay()");
     project.variables.insert("KILL_SENDER", "1".to_owned());
-    let line = "worker -l info -c 1 --without-mingle --without-gossip";
-    Process::start(&project.line(Program::Celeriac, line)).wait(DEADLINE);
+    lone_worker(&project).wait(DEADLINE);
     project.variables.remove("KILL_SENDER");
-    let worker = Process::start(&project.line(Program::Celeriac, line));
+    let worker = lone_worker(&project);
     (project, worker)
+}
+
+fn lone_worker(project: &Project) -> Process {
+    Process::start(&project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle --without-gossip"))
+}
+
+/// Celery acknowledges the second run, and so has no third.
+#[test]
+fn a_part_that_waits_for_a_dead_claim_does_not_run_again_after_a_further_kill() {
+    let (project, second) = after_a_kill_at("before_task_publish", false);
+    if !project.has_celery_5_7() {
+        return celeriac_testkit::skip("needs Celery 5.7");
+    }
+    let members = "print([app.backend.client.smembers(key) for key in app.backend.client.keys('*.d')])";
+    eventually(DEADLINE, "the note", || project.in_app(members).contains(":ended").then_some(()));
+    second.kill();
+    let third = lone_worker(&project);
+    third.wait_for_line("Task proj.body", DEADLINE);
+    assert_eq!(project.notes("quick").len(), 3, "{}", third.log());
+    assert!(third.log().contains("has succeeded before"), "{}", third.log());
 }
 
 #[test]
@@ -127,6 +146,48 @@ assert cleaned(), left()
     run(&["result_chord_ordered=false"], script);
 }
 
+#[test]
+fn a_part_that_was_killed_before_it_sent_the_body_ends_its_chord_and_stalls_no_task() {
+    let (project, worker) = after_a_kill_at("before_task_publish", false);
+    if project.has_celery_5_7() {
+        // The dead run's claim delays the body, and the worker has only one slot.
+        worker.wait_for_line("succeeded in", DEADLINE);
+        project.send("quick.delay('other')");
+        worker.wait_for_line("s: 'other'", DEADLINE);
+        let log = worker.log();
+        assert!(!log.contains("Task proj.body") && !log.contains("Cannot write"), "{log}");
+    }
+    worker.wait_for_line("Task proj.body", DEADLINE);
+}
+
+/// If a task of the header fails, the body fails and its error callbacks run. The other tasks keep their
+/// results.
+#[test]
+fn a_part_that_fails_fails_the_body() {
+    let script = r#"
+import uuid
+for body in ours, theirs:
+    for last in ours, theirs:
+        for bad in ours('fail', 'it broke'), theirs('fail', 'it broke'), chain(ours('fail', 'it broke'), ours('echo')):
+            errback = str(uuid.uuid4())
+            called = body('xsum')
+            called.link_error(ours('echo', task_id=errback))
+            result = chord([bad, last('sleep', .2)])(called)
+            error = result.get(timeout=60, propagate=False)
+            part = result.parent.results[0].id
+            assert isinstance(error, ChordError), repr(error)
+            assert str(error) == f"Dependency {part} raised ValueError('it broke')", error
+            assert value(errback) == result.id
+            assert value(result.parent.results[1].id) == .2
+# With Python's worker the outer one waits for ever.
+for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
+    nested = chord([chord([ours('fail', 'it broke')], inner), theirs('echo', 4)], theirs('xsum'))
+    error = nested.apply_async().get(timeout=60, propagate=False)
+    assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
+"#;
+    run(&[], script);
+}
+
 mod ci {
     use super::*;
 
@@ -148,47 +209,5 @@ for body in ours, theirs:
 assert cleaned(), left()
 "#;
         run(&[], script);
-    }
-
-    /// If a task of the header fails, the body fails and its error callbacks run. The other tasks keep their
-    /// results.
-    #[test]
-    fn a_part_that_fails_fails_the_body() {
-        let script = r#"
-import uuid
-for body in ours, theirs:
-    for last in ours, theirs:
-        for bad in ours('fail', 'it broke'), theirs('fail', 'it broke'), chain(ours('fail', 'it broke'), ours('echo')):
-            errback = str(uuid.uuid4())
-            called = body('xsum')
-            called.link_error(ours('echo', task_id=errback))
-            result = chord([bad, last('sleep', .2)])(called)
-            error = result.get(timeout=60, propagate=False)
-            part = result.parent.results[0].id
-            assert isinstance(error, ChordError), repr(error)
-            assert str(error) == f"Dependency {part} raised ValueError('it broke')", error
-            assert value(errback) == result.id
-            assert value(result.parent.results[1].id) == .2
-# With Python's worker the outer one waits for ever.
-for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
-    nested = chord([chord([ours('fail', 'it broke')], inner), theirs('echo', 4)], theirs('xsum'))
-    error = nested.apply_async().get(timeout=60, propagate=False)
-    assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
-"#;
-        run(&[], script);
-    }
-
-    #[test]
-    fn a_part_that_was_killed_before_it_sent_the_body_ends_its_chord_and_stalls_no_task() {
-        let (project, worker) = after_a_kill_at("before_task_publish", false);
-        if project.has_celery_5_7() {
-            // The dead run's claim delays the body, and the worker has only one slot.
-            worker.wait_for_line("succeeded in", DEADLINE);
-            project.send("quick.delay('other')");
-            worker.wait_for_line("s: 'other'", DEADLINE);
-            let log = worker.log();
-            assert!(!log.contains("Task proj.body") && !log.contains("Cannot write"), "{log}");
-        }
-        worker.wait_for_line("Task proj.body", DEADLINE);
     }
 }

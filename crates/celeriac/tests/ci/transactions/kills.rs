@@ -69,7 +69,7 @@ async fn call_until_killed(seed: &str, port: &str, folder: &str) {
 /// Lets a caller run some transactions, and kills it after a random share of the time that the last one took. Returns how
 /// many it has begun.
 fn kill_caller(server: &Postgres, seed: &str) -> u64 {
-    let name = concat!(module_path!(), "::killed_callers_leave_one_task_for_each_committed_row");
+    let name = concat!(module_path!(), "::long::killed_callers_leave_one_task_for_each_committed_row");
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", name.split_once("::").unwrap().1, "--nocapture"]).stdout(Stdio::piped());
     command.env(CALLER, format!("{seed} {} {}", server.port(), server.socket_dir().display()));
@@ -85,39 +85,45 @@ fn kill_caller(server: &Postgres, seed: &str) -> u64 {
     (times.len() + starts.count()) as u64
 }
 
-#[test]
-fn killed_callers_leave_one_task_for_each_committed_row() {
-    if let Ok(caller) = env::var(CALLER) {
-        let [seed, port, folder] = caller.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{caller}") };
-        return call_until_killed(seed, port, folder);
-    }
-    let seed = env::var("CELERIAC_TEST_SEED").unwrap_or_else(|_| "1".to_owned());
-    let (server, begun) = (Postgres::start(), AtomicU64::new(0));
-    let sql = |statements| server.sql("postgres", statements);
-    sql("CREATE TABLE orders (id text PRIMARY KEY)");
-    std::thread::scope(|scope| {
-        for lane in 0..2 {
-            let (server, begun, seed) = (&server, &begun, &seed);
-            scope.spawn(move || {
-                for caller in (0..).take_while(|_| begun.load(Ordering::Relaxed) < TRANSACTIONS) {
-                    begun.fetch_add(
-                        kill_caller(server, &format!("{seed}-{lane}-{caller}")),
-                        Ordering::Relaxed,
-                    );
-                }
-            });
-        }
-    });
-    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'";
-    eventually(DEADLINE, "the callers' sessions have ended", || (sql(sessions) == "1").then_some(()));
+mod long {
+    use super::*;
 
-    let wrong = "SELECT orders.id, task_id, copies FROM orders FULL JOIN \
+    #[test]
+    fn killed_callers_leave_one_task_for_each_committed_row() {
+        if let Ok(caller) = env::var(CALLER) {
+            let [seed, port, folder] = caller.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+                panic!("{caller}")
+            };
+            return call_until_killed(seed, port, folder);
+        }
+        let seed = env::var("CELERIAC_TEST_SEED").unwrap_or_else(|_| "1".to_owned());
+        let (server, begun) = (Postgres::start(), AtomicU64::new(0));
+        let sql = |statements| server.sql("postgres", statements);
+        sql("CREATE TABLE orders (id text PRIMARY KEY)");
+        std::thread::scope(|scope| {
+            for lane in 0..2 {
+                let (server, begun, seed) = (&server, &begun, &seed);
+                scope.spawn(move || {
+                    for caller in (0..).take_while(|_| begun.load(Ordering::Relaxed) < TRANSACTIONS) {
+                        begun.fetch_add(
+                            kill_caller(server, &format!("{seed}-{lane}-{caller}")),
+                            Ordering::Relaxed,
+                        );
+                    }
+                });
+            }
+        });
+        let sessions = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'";
+        eventually(DEADLINE, "the callers' sessions have ended", || (sql(sessions) == "1").then_some(()));
+
+        let wrong = "SELECT orders.id, task_id, copies FROM orders FULL JOIN \
                  (SELECT task_id, count(*) AS copies FROM celeriac.message GROUP BY task_id) AS tasks \
                  ON task_id = orders.id COLLATE \"C\" WHERE orders.id IS NULL OR copies IS DISTINCT FROM 1";
-    assert_eq!(sql(wrong), "");
-    // The sequence also counts the tasks that were rolled back.
-    let counts = sql(
-        "SELECT count(*), (SELECT last_value FROM celeriac.message_id_seq) - count(*) FROM celeriac.message",
-    );
-    assert!(counts.split('|').all(|count| count.parse::<u64>().unwrap() > TRANSACTIONS / 2), "{counts}");
+        assert_eq!(sql(wrong), "");
+        // The sequence also counts the tasks that were rolled back.
+        let counts = sql(
+            "SELECT count(*), (SELECT last_value FROM celeriac.message_id_seq) - count(*) FROM celeriac.message",
+        );
+        assert!(counts.split('|').all(|count| count.parse::<u64>().unwrap() > TRANSACTIONS / 2), "{counts}");
+    }
 }

@@ -58,36 +58,32 @@ fn check_leaves_the_port_and_the_file_to_a_running_worker() {
     assert_eq!(std::fs::read_to_string(project.dir.path().join("live")).unwrap(), "ready\n");
 }
 
-mod ci {
-    use super::*;
+#[test]
+fn check_refuses_the_probes_and_flags_that_the_worker_refuses() {
+    assert_both_refuse(&[
+        ("CELERIAC_HTTP", ":9808", "CELERIAC_HTTP"),
+        ("CELERIAC_LIVENESS_TIMEOUT", "1m", "CELERIAC_LIVENESS_TIMEOUT"),
+        ("CELERIAC_LIVENESS_FILE", "missing/live", "missing/live"),
+        ("CELERIAC_KEEP_FAILED", "perhaps", "celeriac_keep_failed"),
+    ]);
+}
 
-    #[test]
-    fn check_refuses_the_probes_and_flags_that_the_worker_refuses() {
-        assert_both_refuse(&[
-            ("CELERIAC_HTTP", ":9808", "CELERIAC_HTTP"),
-            ("CELERIAC_LIVENESS_TIMEOUT", "1m", "CELERIAC_LIVENESS_TIMEOUT"),
-            ("CELERIAC_LIVENESS_FILE", "missing/live", "missing/live"),
-            ("CELERIAC_KEEP_FAILED", "perhaps", "celeriac_keep_failed"),
-        ]);
-    }
-
-    #[test]
-    fn the_values_of_an_environment_file_are_accepted() {
-        let project = Project::on_redis(APP)
-            .with("CELERIAC_HTTP", "127.0.0.1:0\r")
-            .with("CELERIAC_LIVENESS_FILE", "\"live\"\r")
-            .with("CELERIAC_LIVENESS_TIMEOUT", "'90'")
-            .with("CELERIAC_GOSSIP", "classic ")
-            .with("CELERIAC_KEEP_FAILED", "\"false\"")
-            .with("CELERIAC_SKIP_REPEATS", "true\r")
-            .with("CELERIAC_LIMITS_URL", "\r")
-            .with("CELERIAC_MAX_DELIVERIES", "\"3\"");
-        let (code, shown) = run(&project, "check", &[]);
-        assert_eq!(code, Some(0), "{shown}");
-        for program in [Program::Celeriac, Program::Hello] {
-            let worker = project.worker(program, &["-c", "1"]);
-            assert!(project.dir.path().join("live").exists());
-            stop(&worker);
-        }
+#[test]
+fn the_values_of_an_environment_file_are_accepted() {
+    let project = Project::on_redis(APP)
+        .with("CELERIAC_HTTP", "127.0.0.1:0\r")
+        .with("CELERIAC_LIVENESS_FILE", "\"live\"\r")
+        .with("CELERIAC_LIVENESS_TIMEOUT", "'90'")
+        .with("CELERIAC_GOSSIP", "classic ")
+        .with("CELERIAC_KEEP_FAILED", "\"false\"")
+        .with("CELERIAC_SKIP_REPEATS", "true\r")
+        .with("CELERIAC_LIMITS_URL", "\r")
+        .with("CELERIAC_MAX_DELIVERIES", "\"3\"");
+    let (code, shown) = run(&project, "check", &[]);
+    assert_eq!(code, Some(0), "{shown}");
+    for program in [Program::Celeriac, Program::Hello] {
+        let worker = project.worker(program, &["-c", "1"]);
+        assert!(project.dir.path().join("live").exists());
+        stop(&worker);
     }
 }
