@@ -24,7 +24,7 @@ from celery.canvas import maybe_signature
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 
 from ..compat.patch import replace_once
-from ..messenger import writes
+from ..messenger import sends, writes
 from . import ending
 from .repeats import is_redelivered, mark_body, skip, stored, task_of
 
@@ -33,8 +33,8 @@ from .repeats import is_redelivered, mark_body, skip, stored, task_of
 SHORTEN_AFTER = 20.0
 #: The seconds that the claim then has left. A worker in Rust renews its own within them.
 SHORTENED_CLAIM = 10
-#: Adds the note to Celery's set of counted parts, so it is deleted with the chord. It does not create that set again.
-NOTE_END = "if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 1 then redis.call('SADD', KEYS[1], ARGV[2]) end"
+#: The note is a member of Celery's set of counted parts. The script does not create that set again after the chord.
+ADD_NOTE = "if redis.call('SISMEMBER', KEYS[1], ARGV[1]) == 1 then redis.call('SADD', KEYS[1], ARGV[2]) end"
 
 is_on = False
 #: The class of backends that has the guard, if there is one.
@@ -50,12 +50,15 @@ def guard(cls: type) -> None:
         if not (request.id and request.group):
             return None
         claim = self.get_key_for_group(request.group, ".c")
-        is_repeated = bool(end and end.is_repeated)  # the messenger repeats a write only after the tracer has returned
+        is_repeated = bool(end and end.is_repeated)
         if (is_second_run or is_repeated) and is_claimed(self.client, claim, request):
+            # Only the messenger's attempts add the note, because they follow the part's hooks and its earlier writes.
             if is_repeated and state == states.SUCCESS:
-                note_end(self, request)
-            count_later(self, request, state, result, pauses=is_repeated)
+                add_note(self, request)
+            count_later(self, request, state, result, pauses=is_repeated)  # the first adds the note without delay
             return None
+        if is_repeated:
+            remove_note(self, request)
         if end and getattr(_task_stack.top, "acks_late", False):
             request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
         return original(self, request, state, result, *args, **kwargs)
@@ -67,7 +70,7 @@ def guard(cls: type) -> None:
 def has_returned(request: Any, result: Any) -> bool:
     """Whether the part has run again, and has not been killed. A killed one sends no body, which may be on its way."""
     is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-    return bool((request.delivery_info or {}).get("redelivered")) and not is_killed
+    return is_redelivered(request) and not is_killed
 
 
 def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
@@ -109,6 +112,7 @@ def count_later(backend: Any, request: Any, state: str, result: Any, pauses: boo
     count = writes.store_call(backend, name, "on_chord_part_return", arguments)
     later = [writes.Write(writes.PAUSE), count] if pauses else [count]
     if end:
+        end.confirm()  # a message that has to be sent again must not wait behind the count
         end.writes.extend(later)
     else:  # a part that does not run has no `Ending`
         writes.hand_over(backend.app, name, request.id, later)
@@ -120,18 +124,27 @@ def names_of(backend: Any, request: Any) -> tuple[bytes, str, str]:
     return backend.get_key_for_group(request.group, ".d"), member, f"{member}:ended"
 
 
-def note_end(backend: Any, request: Any) -> None:
+def add_note(backend: Any, request: Any) -> None:
     key, member, note = names_of(backend, request)
     with suppress(Exception):  # without the note, the part merely runs again
-        backend.client.register_script(NOTE_END)(keys=[key], args=[member, note])
+        backend.client.register_script(ADD_NOTE)(keys=[key], args=[member, note])
 
 
-def has_ended(backend: Any, request: Any) -> bool:
-    try:
-        key, _, note = names_of(backend, request)
-        return bool(backend.client.sismember(key, note))
-    except Exception:  # the part runs, and its count meets the same error
-        return False
+def remove_note(backend: Any, request: Any) -> None:
+    """Celery keeps the set of a failed chord, which may be sent again with the same ids."""
+    key, _, note = names_of(backend, request)
+    with suppress(Exception):  # a restricted user may lack the command, and the body must still be sent
+        backend.client.srem(key, note)
+
+
+def noted_success(task: Any, request: Any) -> dict[str, Any]:
+    """The stored success of a part that has the note, or nothing."""
+    key, _, note = names_of(task.backend, request)
+    with suppress(Exception):  # the part runs, and its count meets the same error
+        if task.backend.client.sismember(key, note):
+            meta = stored(task, request.id)
+            return meta if meta.get("status") == states.SUCCESS else {}
+    return {}
 
 
 def continue_waiting(name: str, task_id: Any, headers: dict[str, Any], embed: dict[str, Any]) -> Any:
@@ -140,8 +153,10 @@ def continue_waiting(name: str, task_id: Any, headers: dict[str, Any], embed: di
     if not (embed.get("chord") and is_redelivered(headers) and isinstance(task.backend, guarded)):
         return None
     request = Context({**headers, **embed}, called_directly=False)
-    if not has_ended(task.backend, request):
+    if not (meta := ending.unhurried(noted_success, task, request)):
         return None
-    # The count needs no result, because Celery keeps the first one.
-    count_later(task.backend, request, states.SUCCESS, None, pauses=False)
-    return skip(task, task_id, stored(task, task_id))
+    may_have_sent = meta.get("children") or not task.trail
+    if may_have_sent and not sends.are_durable(task.app):  # only another run replaces a lost message
+        return None
+    count_later(task.backend, request, states.SUCCESS, meta.get("result"), pauses=False)
+    return skip(task, task_id, meta)

@@ -26,6 +26,8 @@ from .reachability import can_be_asked
 AGAIN = "celeriac_again"
 #: The header of a resumable task that continues from a checkpoint.
 HANDOVERS = "celeriac_handovers"
+#: The header that counts the crashes of a task (`crates/worker/src/request/deaths.rs`).
+DEATHS = "celeriac_deliveries"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
@@ -33,8 +35,9 @@ ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 is_on = True
 
 
-def is_redelivered(request: dict[str, Any]) -> bool:
-    return bool((request.get("delivery_info") or {}).get("redelivered"))
+def is_redelivered(request: Any) -> bool:
+    """Whether the broker has delivered the task before, or a worker has sent it again after a crash."""
+    return bool((request.get("delivery_info") or {}).get("redelivered") or request.get(DEATHS))
 
 
 def may_have_past(request: dict[str, Any]) -> bool:

@@ -23,7 +23,7 @@ fn after_a_kill_at(signal: &str, restarts_late_tasks: bool) -> (Project, Process
     let app = format!(
         "{}
 @app.task
-def body(values): pass
+def body(values): note('body', values)
 
 @signals.{signal}.connect
 def die(**_):
@@ -33,7 +33,9 @@ def die(**_):
     );
     // Celery 5.7 claims the body for as long as its retries may take, which is hours here.
     let retries = r#""task_acks_late": true, "task_publish_retry_policy": {"max_retries": 9999}"#;
-    let settings = format!(r#"{{{retries}, "celeriac_restart_late_tasks": {restarts_late_tasks}}}"#);
+    let recovery =
+        format!(r#""celeriac_restart_late_tasks": {restarts_late_tasks}, "celeriac_recovery_backoff": 1"#);
+    let settings = format!("{{{retries}, {recovery}}}");
     let mut project = Project::on_redis(&app).with("SETTINGS", &settings);
     project.send("chord([quick.s(1), quick.s(2)], body.s()).delay()");
     project.variables.insert("KILL_SENDER", "1".to_owned());
@@ -47,7 +49,7 @@ fn lone_worker(project: &Project) -> Process {
     Process::start(&project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle --without-gossip"))
 }
 
-/// Celery acknowledges the second run, and so has no third.
+/// Celery acknowledges the second run, and so has no third. After two deaths, the part comes as a copy.
 #[test]
 fn a_part_that_waits_for_a_dead_claim_does_not_run_again_after_a_further_kill() {
     let (project, second) = after_a_kill_at("before_task_publish", false);
@@ -58,7 +60,7 @@ fn a_part_that_waits_for_a_dead_claim_does_not_run_again_after_a_further_kill() 
     eventually(DEADLINE, "the note", || project.in_app(members).contains(":ended").then_some(()));
     second.kill();
     let third = lone_worker(&project);
-    third.wait_for_line("Task proj.body", DEADLINE);
+    assert_eq!(project.wait_for_notes("body", 1), ["[1, 2]"]);
     assert_eq!(project.notes("quick").len(), 3, "{}", third.log());
     assert!(third.log().contains("has succeeded before"), "{}", third.log());
 }
