@@ -23,6 +23,7 @@ usage: cargo xtask test            the tier quick, which needs no server
        cargo xtask test --clouds   the tests of SQS and Pub/Sub
        cargo xtask test --doc      the doc tests
        cargo xtask test --versions the Python package and one app, with the oldest and the newest Python and Celery
+       cargo xtask test --versions --long   the longer tests of kombu's transport for PostgreSQL with these
        cargo xtask test --django   Django's tasks on Django 6.0 with Wagtail, and on the newest Django
        cargo xtask test --all      all of these
        cargo xtask test --python   the tests of the Python package, of each tier
@@ -57,10 +58,19 @@ fn passes(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<bool> {
             Ok(cargo(["test", "--doc", "--no-fail-fast", "--quiet"]).args(WITH_CLOUDS).status()?.success())
         }
         ["--versions"] => versions::passes(),
+        ["--versions", "--long"] => versions::postgres_passes(),
         ["--django"] => versions::django_passes(),
         ["--all"] => {
-            let parts =
-                [&[][..], &["--ci"], &["--versions"], &["--django"], &["--long"], &["--clouds"], &["--doc"]];
+            let parts = [
+                &[][..],
+                &["--ci"],
+                &["--versions"],
+                &["--versions", "--long"],
+                &["--django"],
+                &["--long"],
+                &["--clouds"],
+                &["--doc"],
+            ];
             parts.iter().try_fold(true, |so_far, part| Ok(so_far & passes(part, variables)?))
         }
         ["--python"] => {

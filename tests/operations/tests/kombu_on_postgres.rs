@@ -44,41 +44,46 @@ fn results_work_with_psycopg2() {
     passes_on(&Postgres::start(), "test_results.py", &[("DRIVER", "psycopg2".to_owned())]);
 }
 
-#[test]
-fn tasks_commit_with_their_callers() {
-    let server = Postgres::start();
-    let standby = server.standby();
-    passes_on(&server, "test_transactions.py", &[("STANDBY_URL", standby.url("postgres"))]);
-}
+/// `cargo xtask test --versions --long` runs these with the oldest and the newest packages too.
+mod versions {
+    use super::*;
 
-#[test]
-fn django_and_the_guides_send_in_transactions() {
-    passes("test_django.py");
-}
+    #[test]
+    fn tasks_commit_with_their_callers() {
+        let server = Postgres::start();
+        let standby = server.standby();
+        passes_on(&server, "test_transactions.py", &[("STANDBY_URL", standby.url("postgres"))]);
+    }
 
-#[test]
-fn results_are_stored_and_awaited() {
-    passes("test_results.py");
-}
+    #[test]
+    fn django_and_the_guides_send_in_transactions() {
+        passes("test_django.py");
+    }
 
-#[test]
-fn workflows_are_sent_in_batches() {
-    passes("test_batches.py");
-}
+    #[test]
+    fn results_are_stored_and_awaited() {
+        passes("test_results.py");
+    }
 
-#[test]
-fn clients_work_with_psycopg2() {
-    passes_on(&Postgres::start(), "test_[cf]*s.py", &[("DRIVER", "psycopg2".to_owned())]);
-}
+    #[test]
+    fn workflows_are_sent_in_batches() {
+        passes("test_batches.py");
+    }
 
-#[test]
-fn clients_send_and_consume() {
-    passes("test_clients.py");
-}
+    #[test]
+    fn clients_work_with_psycopg2() {
+        passes_on(&Postgres::start(), "test_[cf]*s.py", &[("DRIVER", "psycopg2".to_owned())]);
+    }
 
-#[test]
-fn clients_outlast_faults() {
-    passes("test_faults.py");
+    #[test]
+    fn clients_send_and_consume() {
+        passes("test_clients.py");
+    }
+
+    #[test]
+    fn clients_outlast_faults() {
+        passes("test_faults.py");
+    }
 }
 
 mod ci {

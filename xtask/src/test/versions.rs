@@ -40,6 +40,20 @@ pub fn passes() -> Result<bool> {
     Ok(oldest? & newest?)
 }
 
+/// Runs the longer tests of kombu's transport for PostgreSQL with both sets.
+///
+/// # Errors
+/// When a set cannot be installed.
+pub fn postgres_passes() -> Result<bool> {
+    let (built, installed) = beside(build, setup);
+    built.and(installed)?;
+    [("oldest", "3.9"), ("newest", "3.15")].iter().try_fold(true, |so_far, (set, version)| {
+        let mut tests = rust("run", "long")?;
+        tests.arg("kombu_on_postgres::versions::").env(BUILT, "1");
+        Ok(so_far & tests.env("CELERIAC_TEST_PYTHON", pinned_set(set, version)?).status()?.success())
+    })
+}
+
 /// Runs all tests of Django's tasks with Django 6.0 beside Wagtail, and with the newest Django.
 ///
 /// # Errors

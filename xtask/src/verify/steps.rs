@@ -32,7 +32,7 @@ pub const COMMON: &[Step] = &[
         "oldest-version",
         "unchanged apps with the oldest Celery",
         &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
-           a_class_with_a_file deferred_results:: kombu_on_postgres::"],
+           a_class_with_a_file deferred_results::"],
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("django", "Django's tasks on each version of Django 6, and in Wagtail", &["test --django"]),
@@ -99,6 +99,7 @@ pub const LONG: &[Step] = &[
         "seeded workflows in Python, and with a task in a new Rust project",
         &["tutorial --move"],
     ),
+    Step::new("versions", "kombu's transport for PostgreSQL with the oldest and the newest packages", &["test --versions --long"]),
     Step::new("clouds", "SQS and Pub/Sub on their emulators", &["test --clouds"]),
     Step::new("rustdoc", "the API documentation and its tests", &["check --rustdoc", "test --doc"]),
     // The steps `browser` and `django` run their own, and the macros ignore only what is written for another compiler.
