@@ -70,7 +70,7 @@ def guard(cls: type) -> None:
 def has_returned(request: Any, result: Any) -> bool:
     """Whether the part has run again, and has not been killed. A killed one sends no body, which may be on its way."""
     is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-    return is_redelivered(request) and not is_killed
+    return is_redelivered(vars(request)) and not is_killed
 
 
 def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:

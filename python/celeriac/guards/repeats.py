@@ -35,7 +35,7 @@ ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 is_on = True
 
 
-def is_redelivered(request: Any) -> bool:
+def is_redelivered(request: dict[str, Any]) -> bool:
     """Whether the broker has delivered the task before, or a worker has sent it again after a crash."""
     return bool((request.get("delivery_info") or {}).get("redelivered") or request.get(DEATHS))
 
