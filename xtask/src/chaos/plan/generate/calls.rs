@@ -149,7 +149,9 @@ impl Generator<'_> {
             2 | 3 => {
                 self.repeat(count, &Call { is_revoked: true, ..call });
                 let newcomer = Worker { joins: true, queues: vec![0], ..self.deployment.workers[0].clone() };
-                self.deployment.workers.extend(self.dice.chance(40).then_some(newcomer));
+                // Without mingle, Celery's newcomer runs revoked calls, which is no reference for kept revokes.
+                let joins = self.dice.chance(40) && !self.deployment.are_strangers;
+                self.deployment.workers.extend(joins.then_some(newcomer));
             }
             _ => {}
         }
