@@ -12,7 +12,8 @@ from celery._state import _task_stack
 
 from .. import limits
 from ..compat import policy
-from ..guards import hooks, repeats
+from ..compat.requests import is_redelivered
+from ..guards import hooks
 from . import redis_states, sentry
 from .path import FastPath
 
@@ -52,5 +53,5 @@ class Rules:
 
 def is_first_write(request: Any) -> bool:
     """Whether the result is the first state that is stored under the task's id, as far as this process can tell."""
-    may_have_state = request.id == redis_states.last_written or repeats.is_redelivered(request.__dict__)
+    may_have_state = request.id == redis_states.last_written or is_redelivered(request.__dict__)
     return type(request.id) is str and not (request.is_eager or may_have_state)

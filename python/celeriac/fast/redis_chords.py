@@ -11,7 +11,7 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..guards import repeats
+from ..compat.requests import is_redelivered
 from ..messenger import worker_page
 from . import redis_states
 from .path import FastPath
@@ -22,7 +22,7 @@ def part_of(backend: Any, request: Any, result: Any) -> Part | None:
     """What the script of `redis_script.py` needs to count this result, or `None` if Celery has to count it."""
     is_usual = not versions.IS_5_7 and request.id and request.group and type(request.group_index) is int
     # A part that runs again may be the last one, and counted already.
-    if not is_usual or repeats.is_redelivered(vars(request)) or not backend._chord_zset:
+    if not is_usual or is_redelivered(vars(request)) or not backend._chord_zset:
         return None
     # The script needs a sorted set (`_chord_zset`). Its member is Celery's own entry, which always begins with 1.
     try:

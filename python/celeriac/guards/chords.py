@@ -32,9 +32,10 @@ from ..compat import installed
 from ..compat.patch import replace_once
 from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
+from ..compat.requests import is_random
 from . import claims, ending
 from .claims import has_returned
-from .repeats import is_random, mark_body
+from .repeats import mark_body
 
 counts_once = False
 

@@ -24,9 +24,10 @@ from celery.canvas import maybe_signature
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 
 from ..compat.patch import replace_once
+from ..compat.requests import is_redelivered
 from ..messenger import sends, writes
 from . import ending
-from .repeats import is_redelivered, mark_body, skip, stored, task_of
+from .repeats import mark_body, skip, stored, task_of
 
 #: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
 #: After so many seconds, a waiting part shortens it.

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from typing import Any
-from uuid import UUID
 
 from celery import states
 from celery.app import trace
@@ -17,6 +16,7 @@ from celery.canvas import maybe_signature
 from celery.utils.saferepr import saferepr
 
 from ..answers import StoredAsRevoked
+from ..compat.requests import is_random, is_redelivered
 from ..messenger import sends, worker_page
 from ..versions import ignores_result
 from .hooks import OF_SUCCESS
@@ -26,18 +26,11 @@ from .reachability import can_be_asked
 AGAIN = "celeriac_again"
 #: The header of a resumable task that continues from a checkpoint.
 HANDOVERS = "celeriac_handovers"
-#: The header that counts the crashes of a task (`crates/worker/src/request/deaths.rs`).
-DEATHS = "celeriac_deliveries"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
 #: `celeriac_skip_repeats`.
 is_on = True
-
-
-def is_redelivered(request: dict[str, Any]) -> bool:
-    """Whether the broker has delivered the task before, or a worker has sent it again after a crash."""
-    return bool((request.get("delivery_info") or {}).get("redelivered") or request.get(DEATHS))
 
 
 def may_have_past(request: dict[str, Any]) -> bool:
@@ -47,14 +40,6 @@ def may_have_past(request: dict[str, Any]) -> bool:
 
 def may_be_repeated(request: dict[str, Any]) -> bool:
     return is_on and (AGAIN in request or is_redelivered(request))
-
-
-def is_random(task_id: Any) -> bool:
-    """Whether the id is a random UUID. Any other may be reused, so its stored state may be of an earlier call."""
-    try:
-        return UUID(task_id).version == 4
-    except (AttributeError, TypeError, ValueError):
-        return False
 
 
 def stored(task: Any, task_id: Any) -> dict[str, Any]:

@@ -7,10 +7,11 @@ killed, revoked or purged cannot remove that record, so the next call with the s
 from __future__ import annotations
 
 from typing import Any
-from uuid import NAMESPACE_OID, UUID, uuid4, uuid5
+from uuid import NAMESPACE_OID, uuid4, uuid5
 
 from celery.exceptions import Reject, Retry
 
+from ..compat.requests import is_random, is_redelivered
 from .record import Record, new_record
 
 #: The header with a random text for a call whose id may have been used before. All later messages inherit it.
@@ -38,8 +39,7 @@ class Message:
         #: Orders the messages of a call: the list is greater for each later one.
         self.number = [request.retries or 0, self.handovers]
         self.is_original = not (any(self.number) or self.failed_id)
-        is_copy = request.get("celeriac_deliveries") is not None  # a worker has resent it after a crash
-        self.is_redelivered = is_copy or bool((request.delivery_info or {}).get("redelivered"))
+        self.is_redelivered = is_redelivered(request)
         #: Whether nothing shows an earlier run.
         self.is_first = self.is_original and not self.is_redelivered
 
@@ -98,10 +98,3 @@ def marks_redeliveries(conf: Any) -> bool:
     transport = conf.broker_transport or (urls if isinstance(urls, str) else urls[0])
     has_acks = (conf.broker_transport_options or {}).get("ack_emulation", True)
     return bool(has_acks) and str(transport).startswith(MARKING_BROKERS)
-
-
-def is_random(task_id: str) -> bool:
-    try:
-        return UUID(task_id).version == 4
-    except ValueError:
-        return False

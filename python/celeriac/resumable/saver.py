@@ -17,8 +17,9 @@ from typing import Any
 
 from celery.exceptions import SoftTimeLimitExceeded
 
+from ..compat.requests import is_random
 from . import uncommitted
-from .message import Message, is_random
+from .message import Message
 from .record import Record
 from .run import logger
 from .store import Store

@@ -271,7 +271,7 @@ pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
     Ended {
         headers: &info.headers,
         reply_to: info.properties.reply_to.as_deref(),
-        again: info.origin.redelivered || info.fatal_deliveries() > 0,
+        again: info.is_redelivered(),
         settled: info.is_settled(),
         stores_errors: info.policy.store_errors,
         uncommitted: None,

@@ -69,6 +69,12 @@ impl RequestInfo {
         count.and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
 
+    /// Whether the broker has delivered it before, or a worker has sent it again after a crash. The count of such a
+    /// copy may be 0.
+    pub(crate) fn is_redelivered(&self) -> bool {
+        self.origin.redelivered || self.headers.other.get(DEATHS).is_some()
+    }
+
     /// Whether it is a late task whose first delivery this worker has given back. Recovery records that, because the
     /// redelivery would otherwise look like a death.
     pub(crate) fn is_first_return(&self) -> bool {

@@ -118,7 +118,7 @@ impl RequestInfo {
     pub(crate) fn past(&self) -> Past {
         Past {
             handovers: self.handovers(),
-            is_repeated: self.origin.redelivered || self.fatal_deliveries() > 0,
+            is_redelivered: self.is_redelivered(),
             failed: self.headers.other.get(RETRY_OF).and_then(|id| id.as_str()).map(str::to_owned),
         }
     }

@@ -22,8 +22,7 @@ pub fn mark_new_call(headers: &mut Map) {
 /// What a message says about earlier runs.
 pub(crate) struct Past {
     pub handovers: u32,
-    /// Whether the message was delivered before.
-    pub is_repeated: bool,
+    pub is_redelivered: bool,
     /// The id under which the call has failed, if an operator has sent it again.
     pub failed: Option<String>,
 }
@@ -52,8 +51,7 @@ impl RunMessage {
     }
 
     pub(super) fn is_redelivered(&self) -> bool {
-        // The header is on the copy that a worker sends after others have died with the task.
-        self.past.is_repeated || self.headers.other.get("celeriac_deliveries").is_some()
+        self.past.is_redelivered
     }
 
     pub(super) fn has_random_id(&self) -> bool {
