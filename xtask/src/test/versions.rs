@@ -45,13 +45,8 @@ pub fn passes() -> Result<bool> {
 /// # Errors
 /// When a set cannot be installed.
 pub fn postgres_passes() -> Result<bool> {
-    let (built, installed) = beside(build, setup);
-    built.and(installed)?;
-    [("oldest", "3.9"), ("newest", "3.15")].iter().try_fold(true, |so_far, (set, version)| {
-        let mut tests = rust("run", "long")?;
-        tests.arg("kombu_on_postgres::versions::").env(BUILT, "1");
-        Ok(so_far & tests.env("CELERIAC_TEST_PYTHON", pinned_set(set, version)?).status()?.success())
-    })
+    let tests = &["kombu_on_postgres::versions::"];
+    each_passes("long", [("oldest", "3.9", tests), ("newest", "3.15", tests)])
 }
 
 /// Runs all tests of Django's tasks with Django 6.0 beside Wagtail, and with the newest Django.
@@ -59,12 +54,18 @@ pub fn postgres_passes() -> Result<bool> {
 /// # Errors
 /// When a set cannot be installed.
 pub fn django_passes() -> Result<bool> {
+    let with_wagtail = &["django_tasks::", "--run-ignored", "all"];
+    each_passes("default", [("wagtail", "3.15", with_wagtail), ("newest", "3.15", &["django_tasks::"])])
+}
+
+/// A run names a set, its version of Python, and the arguments for nextest. The second follows also after a failure.
+fn each_passes(profile: &str, runs: [(&str, &str, &[&str]); 2]) -> Result<bool> {
     let (built, installed) = beside(build, setup);
     built.and(installed)?;
-    [("wagtail", "all"), ("newest", "default")].iter().try_fold(true, |so_far, (set, ignored)| {
-        let mut tests = rust("run", "default")?;
-        tests.args(["django_tasks::", "--run-ignored", ignored]).env(BUILT, "1");
-        Ok(so_far & tests.env("CELERIAC_TEST_PYTHON", pinned_set(set, "3.15")?).status()?.success())
+    runs.into_iter().try_fold(true, |so_far, (set, version, args)| {
+        let mut tests = rust("run", profile)?;
+        tests.args(args).env(BUILT, "1").env("CELERIAC_TEST_PYTHON", pinned_set(set, version)?);
+        Ok(so_far & tests.status()?.success())
     })
 }
 
