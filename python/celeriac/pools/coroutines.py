@@ -17,6 +17,7 @@ body, content type, encoding), where the token is its number. A `Call` is one ru
 from __future__ import annotations
 
 import asyncio
+import math
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable
@@ -244,15 +245,23 @@ class Coroutines(Threads):
             self.watch.stop()
         for lanes in list(self.lanes.values()):
             lanes.close()
-        self.in_loop(self.loop.stop)
-        self.loop_thread.join(STOP_TIMEOUT)
-        if not self.loop_thread.is_alive():
-            waiting = [job for job in list(self.running.values()) if job.unfinished]
-            for job in waiting:
-                job.is_closing = True
+        waiting = [job for job in list(self.running.values()) if job.unfinished]
+        for job in waiting:
+            job.is_closing = True
+        if self.stop_loop():
             loops.close(self.loop)
-            for job in waiting:
-                job.tracer.resume()
+        for job in waiting:
+            job.is_closing = False
+            job.tracer.resume()
+
+    def stop_loop(self) -> bool:
+        """Returns false if a task blocks the loop. It is only busy as long as its coroutines keep ending."""
+        self.in_loop(self.loop.stop)
+        before = math.inf
+        while self.loop_thread.is_alive() and (left := len(asyncio.all_tasks(self.loop))) < before:
+            before = left
+            self.loop_thread.join(STOP_TIMEOUT)
+        return not self.loop_thread.is_alive()
 
     def is_in_own_thread(self) -> bool:
         job = self.by_tracer.get(get_ident())
