@@ -25,6 +25,7 @@ MODULES = (
     "compat/own_settings.py",
     "compat/patch.py",
     "compat/policy.py",
+    "compat/requests.py",
     "compat/side_results.py",
     "compat/signatures.py",
     "django_tests.py",
