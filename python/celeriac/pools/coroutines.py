@@ -17,7 +17,6 @@ body, content type, encoding), where the token is its number. A `Call` is one ru
 from __future__ import annotations
 
 import asyncio
-import math
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable
@@ -52,8 +51,6 @@ if TYPE_CHECKING:
 
 #: The Redis connections through which tasks with their own threads store results. Each lane has one more.
 CONNECTIONS = 16
-#: How many seconds the worker's end waits for a loop that a task blocks.
-STOP_TIMEOUT = 1.0
 #: For how many seconds after the hard limit a tracer's thread runs the functions with which its coroutine cleans up.
 CLEANUP_TIMEOUT = 1.0
 
@@ -248,20 +245,13 @@ class Coroutines(Threads):
         waiting = [job for job in list(self.running.values()) if job.unfinished]
         for job in waiting:
             job.is_closing = True
-        if self.stop_loop():
+        self.in_loop(self.loop.stop)
+        self.loop_thread.join(loops.CLOSE_TIMEOUT)  # it may be blocked, or busy with the cleanup of thousands
+        if not self.loop_thread.is_alive():
             loops.close(self.loop)
         for job in waiting:
             job.is_closing = False
             job.tracer.resume()
-
-    def stop_loop(self) -> bool:
-        """Returns false if a task blocks the loop. It is only busy as long as its coroutines keep ending."""
-        self.in_loop(self.loop.stop)
-        before = math.inf
-        while self.loop_thread.is_alive() and (left := len(asyncio.all_tasks(self.loop))) < before:
-            before = left
-            self.loop_thread.join(STOP_TIMEOUT)
-        return not self.loop_thread.is_alive()
 
     def is_in_own_thread(self) -> bool:
         job = self.by_tracer.get(get_ident())
