@@ -30,7 +30,7 @@ use std::sync::Arc;
 pub(crate) use self::announcement::Announced;
 pub use self::committer::Committer;
 pub(crate) use self::committer::{Committers, IsShared};
-pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
+pub(crate) use self::deaths::{condemn, dead_letter_reason, is_redelivered, with_deaths};
 pub(crate) use self::delivery::{is_plainly_valid, read};
 pub use self::ending::{Outcome, Settlement};
 pub(crate) use self::handover::Handovers;

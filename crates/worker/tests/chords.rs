@@ -71,13 +71,13 @@ async fn the_body_gets_all_results_in_order() {
     worker.end(Shutdown::Warm).await.unwrap();
 }
 
-/// No broker marks such a copy as redelivered. The progress of a resumable task resets its count to 0.
+/// No broker marks such a copy as redelivered. The second one fails without a run, because its task is unknown.
 #[tokio::test]
 async fn the_copy_of_a_crashed_part_does_not_count_in_the_next_run_of_its_chord() {
-    for deaths in [2, 0] {
+    for (task, deaths) in [("echo", 0), ("unknown", 2)] {
         let (rig, body) = (Rig::new().with(echo()), signature("body"));
         rig.store.chord_done("g").await.unwrap();
-        let mut copy = part("echo", 1, 0, &body);
+        let mut copy = part(task, 1, 0, &body);
         copy.options.headers.insert("celeriac_deliveries", deaths);
         rig.send("old", copy).await;
         let worker = rig.start();
@@ -87,7 +87,7 @@ async fn the_copy_of_a_crashed_part_does_not_count_in_the_next_run_of_its_chord(
         rig.store.set_chord_size("g", 1).await.unwrap();
         rig.send("new", part("echo", 2, 0, &body)).await;
         let worker = rig.start();
-        assert_eq!(rig.result("body").await.result, ints(&[2]).into(), "{deaths}");
+        assert_eq!(rig.result("body").await.result, ints(&[2]).into(), "{task}");
         worker.end(Shutdown::Warm).await.unwrap();
     }
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from uuid import UUID
 
-#: The header that counts the crashes of a task (`crates/worker/src/request/deaths.rs`). Progress resets it to 0.
+#: The header that counts the crashes of a task (`crates/worker/src/request/deaths.rs`). It may be 0.
 DEATHS = "celeriac_deliveries"
 
 

@@ -29,7 +29,7 @@ pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
     let has_waited = (info.headers.eta.is_some() && !info.policy.ignore_result) || info.handovers() > 0;
     // Only a message with a random id has a `key`. The state under any other id may be that of an earlier call, and
     // counts only for a redelivery, with the cure that skips finished work (`skips_repeats`).
-    let trusts_state = info.key.is_some() || (info.origin.redelivered && tracer.app.policy.skips_repeats);
+    let trusts_state = info.key.is_some() || (info.is_redelivered() && tracer.app.policy.skips_repeats);
     let is_revoke = |meta: TaskMeta| {
         meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
     };
@@ -39,7 +39,7 @@ pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
 /// Whether this is a step of a chain that may have run before, and whose stored result would prove that. A part of a
 /// chord is left out: it may not be counted yet, so it runs again.
 pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
-    let may_have_twin = (info.origin.redelivered && !embed.chain.is_empty()) || is_marked(info);
+    let may_have_twin = (info.is_redelivered() && !embed.chain.is_empty()) || is_marked(info);
     may_have_twin && embed.chord.is_none() && info.key.is_some() && !info.policy.ignore_result
 }
 
@@ -48,7 +48,7 @@ pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Em
     let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
-    let may_have_lost_next = info.origin.redelivered && request.ack.may_roll_back();
+    let may_have_lost_next = info.is_redelivered() && request.ack.may_roll_back();
     if may_have_lost_next && !(embed.callbacks.is_empty() && has_arrived(tracer, next).await) {
         return false;
     }

@@ -18,7 +18,7 @@ use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::Revokes;
-use crate::request::{Handovers, Origin, RequestInfo, reply_to};
+use crate::request::{Handovers, Origin, RequestInfo, is_redelivered, reply_to};
 use crate::settings::AppSettings;
 use crate::task::Environment;
 
@@ -101,7 +101,7 @@ impl Tracer {
             self.store(meta.clone(), Report::new(headers, &reply_to(headers, properties))).await;
         }
         let Some(body) = offload::decode(body, &self.accept, readable_part).await else { return };
-        let (reply_to, again) = (properties.reply_to.as_deref(), origin.redelivered);
+        let (reply_to, again) = (properties.reply_to.as_deref(), is_redelivered(headers, origin));
         self.end_workflow(
             Ended { headers, reply_to, again, settled: true, stores_errors, uncommitted: None },
             &body,

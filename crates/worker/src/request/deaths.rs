@@ -8,7 +8,7 @@ use celeriac_broker::DEAD_LETTER_REASON;
 use celeriac_protocol::{Map, TaskHeaders, Value};
 
 use super::headers::{ALONE, DEATHS};
-use super::info::RequestInfo;
+use super::info::{Origin, RequestInfo};
 use super::progress::{End, Stage};
 
 /// The headers that RabbitMQ adds to a dead-lettered message.
@@ -31,6 +31,12 @@ fn header<'a>(headers: &'a TaskHeaders, name: &str) -> Option<&'a Value> {
 /// The reason to dead-letter a message instead of running it.
 pub(crate) fn dead_letter_reason(headers: &TaskHeaders) -> Option<&str> {
     header(headers, DEAD_LETTER_REASON)?.as_str()
+}
+
+/// Whether the broker has delivered a message before, or a worker has sent it again after a crash. The count of such a
+/// copy may be 0.
+pub(crate) fn is_redelivered(headers: &TaskHeaders, origin: &Origin) -> bool {
+    origin.redelivered || headers.other.get(DEATHS).is_some()
 }
 
 /// Has the worker that gets a message with these headers dead-letter it.
@@ -69,10 +75,8 @@ impl RequestInfo {
         count.and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
 
-    /// Whether the broker has delivered it before, or a worker has sent it again after a crash. The count of such a
-    /// copy may be 0.
     pub(crate) fn is_redelivered(&self) -> bool {
-        self.origin.redelivered || self.headers.other.get(DEATHS).is_some()
+        is_redelivered(&self.headers, &self.origin)
     }
 
     /// Whether it is a late task whose first delivery this worker has given back. Recovery records that, because the
