@@ -30,6 +30,7 @@ MODULES = (
     "compat/signatures.py",
     "django_tests.py",
     "kept_revokes.py",
+    "new_queues.py",
     "notes.lua",
     "replies.py",
     "system/__init__.py",

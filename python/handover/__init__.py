@@ -9,6 +9,7 @@ from .confirmed_calls import install as _confirm_calls
 from .django_tests import install as _follow_tests
 from .group_senders import install as _batch_workflows
 from .kept_revokes import install as _keep_revokes
+from .new_queues import install as _share_new_queues
 from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
 from .redis import install as _add_clusters
@@ -28,6 +29,7 @@ _declare_broadcasts()
 _follow_tests()
 _keep_revokes()
 _keep_secrets()
+_share_new_queues()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
