@@ -62,7 +62,9 @@ def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:
     """Raises if a task that has waited, for its ETA or in a handover, is stored as revoked, not as expired."""
     # A task that ignores its result does not ask, because in Celery it runs even while the store is away.
     asks = HANDOVERS in request or (is_on and request.get("eta") and not ignores_result(task_of(name), request))
-    meta = stored(task_of(name), task_id) if asks and (is_redelivered(request) or is_random(task_id)) else {}
+    # The copy of a crashed task has the worker's own ETA, so the state under its reused id proves nothing.
+    trusts_state = asks and ((request.get("delivery_info") or {}).get("redelivered") or is_random(task_id))
+    meta = stored(task_of(name), task_id) if trusts_state else {}
     if meta.get("status") == states.REVOKED and str(meta.get("result")) != "expired":
         raise StoredAsRevoked
 
