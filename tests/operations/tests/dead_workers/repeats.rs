@@ -102,6 +102,20 @@ fn a_step_in_rust_that_has_succeeded_does_not_continue_its_chain_again() {
 }
 
 #[test]
+fn the_copy_of_a_crashed_step_in_rust_does_not_continue_its_chain_again() {
+    let project = Project::on_rabbitmq(APP);
+    project.in_app(
+        "copy = app.signature('tasks.echo', [1], headers={'celeriac_deliveries': 1})\n\
+         last = (copy | app.signature('tasks.echo')).delay()\n\
+         store_as_sent(last.parent.id, last.id)",
+    );
+    let worker = project.worker(Program::Hello, &["-c", "1", "--without-mingle", "task_acks_late=true"]);
+    worker.wait_for_line("has succeeded before", DEADLINE);
+    stop(&worker);
+    assert!(!worker.log().contains("succeeded in"), "{}", worker.log());
+}
+
+#[test]
 fn a_redelivered_step_that_stores_its_own_success_goes_on() {
     let project = Project::on_rabbitmq(APP);
     let last = project.in_app("print(chain(boastful.s('step'), echo.s()).delay().id)");
@@ -124,6 +138,21 @@ fn a_revoke_outlasts_all_workers() {
         worker.wait_for_line("Discarding revoked task", DEADLINE);
         stop(&worker);
         assert_eq!(project.outcome(&id), "REVOKED TaskRevokedError");
+    }
+}
+
+#[test]
+fn the_copy_of_a_crashed_task_runs_although_an_earlier_call_with_its_id_was_revoked() {
+    for (program, task) in [(Program::Celeriac, "echo"), (Program::Hello, "tasks.echo")] {
+        let project = Project::on_rabbitmq(APP);
+        project.in_app(&format!(
+            "app.backend.mark_as_revoked('nightly')\n\
+             app.send_task({task:?}, [1], task_id='nightly', countdown=1, headers={{'celeriac_deliveries': 1}})"
+        ));
+        let worker = project.worker(program, &["-c", "1", "--without-mingle"]);
+        worker.wait_for_line("succeeded in", DEADLINE);
+        stop(&worker);
+        assert_eq!(project.outcome("nightly"), "SUCCESS int");
     }
 }
 
