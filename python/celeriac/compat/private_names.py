@@ -214,7 +214,7 @@ OPTIONAL = Feature("", ("",), {
     "kombu.connection": "_establish_connection",
     "kombu.pidbox": "_broadcast _collect",
     "kombu.transport.redis": "_connparams _put_fanout",
-    "kombu.transport.sqlalchemy": "_engine_from_config _get_or_create",
+    "kombu.transport.sqlalchemy": "_engine_from_config _get_or_create _open",
     "sqlalchemy.engine.base": "_has_events _is_autocommit_isolation",
     "sqlalchemy.orm.strategy_options": "_to_bind",
     "sqlalchemy.sql.selectable": "_pre_columns_clause",
