@@ -29,6 +29,7 @@ pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
     let has_waited = (info.headers.eta.is_some() && !info.policy.ignore_result) || info.handovers() > 0;
     // Only a message with a random id has a `key`. The state under any other id may be that of an earlier call, and
     // counts only for a redelivery, with the cure that skips finished work (`skips_repeats`).
+    // The copy of a crashed task does not count as one here, because its ETA is the worker's own.
     let trusts_state = info.key.is_some() || (info.origin.redelivered && tracer.app.policy.skips_repeats);
     let is_revoke = |meta: TaskMeta| {
         meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
